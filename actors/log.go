@@ -90,6 +90,9 @@ func (l *engineLog) event(e *lease.Event, silence feed.Silence) {
 		var cycle []string
 		for _, w := range e.Detail.Deadlock.Through {
 			edge := fmt.Sprintf("%.100s waits for %.100s on %.100s", w.Waiter.Name, w.Blocker.Name, w.Lock)
+			if w.StuckHolders > 0 {
+				edge += fmt.Sprintf(" (%d of its holders are stuck)", w.StuckHolders)
+			}
 			cycle = append(cycle, edge)
 		}
 		l.logEvent(e, slog.LevelInfo, "aborted a deadlock victim", "cycle", strings.Join(cycle, ", "))

@@ -109,8 +109,11 @@ func (e *AcquireError) Unwrap() error { return e.Err }
 func (e *AcquireError) Error() string {
 	details := describeBlockers(e.Response)
 	for _, edge := range e.Response.GetCycle() {
-		details = append(details, fmt.Sprintf("%q waits for %q on %q",
-			edge.GetWaiter().GetName(), edge.GetBlocker().GetName(), edge.Lock))
+		wait := fmt.Sprintf("%q waits for %q on %q", edge.GetWaiter().GetName(), edge.GetBlocker().GetName(), edge.Lock)
+		if edge.StuckHolders > 0 {
+			wait += fmt.Sprintf(" (%d of its holders are stuck)", edge.StuckHolders)
+		}
+		details = append(details, wait)
 	}
 
 	message := fmt.Sprintf("acquire %q: %v", e.Lock, e.Err)

@@ -5,6 +5,7 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -112,6 +113,39 @@ func TestWhyFindsTheRootBlockerAmongManyLocks(t *testing.T) {
 	sh.run("lkactor why link-5", 0, fmt.Sprintf(`\nalso waiting behind link-5`+behind, 2))
 	sh.run("lkactor why culprit --json", 0, `"locks":\{"step/0":.*"step/7":`)
 	sh.run("lkactor why link-8 --json", 0, `^\{"blocker":\{"lock":"step/0".*"locks":\{"step/0":.*"step/7":.*\n$`)
+}
+
+func TestCycleThroughASemaphore(t *testing.T) {
+	t.Parallel()
+	sh := newShell(t)
+	_, address := sh.serve("")
+	sh.await("lkactor cluster status --json", `"version": ?[^1]`)
+	c := dial(t, client.Config{Endpoints: []string{address}})
+	writer := openSession(t, c, "writer", "h", "table")
+	loader := openSession(t, c, "loader", "h")
+	running := openSession(t, c, "running", "h")
+	for _, s := range []*client.Session{loader, running} {
+		_, err := s.Acquire(t.Context(), "pool", client.Limit(2))
+		check(t, err)
+	}
+	enqueue(t, writer, "pool", client.Limit(2))
+	enqueue(t, loader, "table")
+
+	const circular = "waits for this queue in turn, so the queue depends on the other holders\n"
+	for _, name := range []string{"writer", "loader", "pool", "table"} {
+		sh.run("lkactor why "+name, 0, `(?s)^blocked by running@h, which holds pool .*loader@h `+circular)
+	}
+	sh.run("lkactor why", 0, `^BLOCKED .*\n2 +running.* pool .*\n$`)
+	sh.await("lkactor explain --at 0s", `pool:\n  held by "loader".*\n    it `+circular+`  held by "running".*\n  1\. `)
+
+	// Once the running holder joins the cycle, it is a deadlock.
+	_, err := running.Acquire(t.Context(), "table")
+	const stuck = ` \(2 of its holders are stuck\)`
+	if !regexp.MustCompile(`"writer" waits for "running" on "pool"` + stuck).MatchString(fmt.Sprint(err)) {
+		t.Errorf("got error %v, want a deadlock that mentions the other holder", err)
+	}
+	sh.await("lkactor explain", `"writer" waits for "pool", held by "running"`+stuck)
+	sh.start("lkactor watch --after 1").await(`writer@h waits for running@h on pool` + stuck)
 }
 
 func TestWhyFindsJobThatRefusesOthers(t *testing.T) {

@@ -763,7 +763,9 @@ def _locked_error(lock: str, response: Message) -> errors.LockedError:
 
 
 def _wait_edge(edge: Message) -> errors.WaitEdge:
-    return errors.WaitEdge(edge["waiter"].get("name", ""), edge["lock"], edge["blocker"].get("name", ""))
+    waiter = edge["waiter"].get("name", "")
+    blocker = edge["blocker"].get("name", "")
+    return errors.WaitEdge(waiter, edge["lock"], blocker, edge.get("stuckHolders", 0))
 
 
 def _acquire_error(lock: str, response: Message) -> errors.Error:

@@ -21,14 +21,21 @@ class Holder(_typing.NamedTuple):
 
 
 class WaitEdge(_typing.NamedTuple):
-    """The session named waiter is queued for lock, and blocker holds it (N8)."""
+    """The session named waiter is queued for lock, and blocker holds it (N8).
+
+    If lock is a semaphore, stuck_holders counts its holders that could not finish (N11).
+    """
 
     waiter: str
     lock: str
     blocker: str
+    stuck_holders: int = 0
 
     def __str__(self) -> str:
-        return f"{self.waiter!r} waits for {self.lock!r} behind {self.blocker!r}"
+        text = f"{self.waiter!r} waits for {self.lock!r} behind {self.blocker!r}"
+        if self.stuck_holders:
+            text += f" ({self.stuck_holders} of its holders are stuck)"
+        return text
 
 
 class Error(Exception):

@@ -107,7 +107,7 @@ def test_deadlock_names_cycle_and_stops_leases(server, client):
             server.await_counts("b", 1, 1)
             with pytest.raises(lkactor.DeadlockError, match="'victim' waits for 'a' behind 'etl'") as e:
                 token(younger, "a")
-            assert e.value.cycle == (("victim", "a", "etl"), ("etl", "b", "victim"))
+            assert e.value.cycle == (("victim", "a", "etl", 0), ("etl", "b", "victim", 0))
             assert lease.lost.is_set()
         assert waiter.result(TIMEOUT) == 2
 

@@ -431,6 +431,14 @@ def test_wait_that_ends_just_before_its_report_is_not_logged(sim, client, caplog
     assert caplog.messages == []
 
 
+def test_deadlock_counts_the_stuck_holders_of_a_semaphore(sim, session):
+    edge = {"waiter": {"name": "a"}, "lock": "pool", "blocker": {"name": "b"}, "stuckHolders": 2}
+    with lost("deadlock"), session.lock("table"):
+        sim.script["Acquire"] = [status("DEADLOCK", cycle=[edge])]
+        error = pytest.raises(lkactor.DeadlockError, enter, session.lock("pool", limit=2)).value
+    assert str(error) == "deadlock: 'a' waits for 'pool' behind 'b' (2 of its holders are stuck)"
+
+
 def test_deadlock_stops_the_outer_lease_and_may_have_no_cycle(sim, session):
     with lost("deadlock") as e, session.lock("a") as lease:
         sim.script["Acquire"] = [status("DEADLOCK")]

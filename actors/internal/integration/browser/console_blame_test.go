@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/actors/server"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -63,6 +64,45 @@ func TestConsoleDeadlockWithoutCycle(t *testing.T) {
 	p.click("a", "Show the cycle")
 	p.awaitText("main", "only the first ones have their cycle")
 	p.wantText("main", "reader-0 on h was the youngest")
+}
+
+func TestConsoleCycleThroughASemaphore(t *testing.T) {
+	t.Parallel()
+	slot := func(pool string) *pb.AcquireRequest {
+		return &pb.AcquireRequest{Lock: pool, Mode: pb.Mode_MODE_SHARED, Limit: 2}
+	}
+	upgrade := &pb.Command{Kind: &pb.Command_ClusterVersion{ClusterVersion: machine.ClusterVersion}}
+	history := &past{commands: []*pb.Command{upgrade}}
+	addCycle := func(host, pool, table string) (running *job) {
+		writer := history.job(90, "writer", host, table)
+		loader := history.job(80, "loader", host).request(80, slot(pool))
+		running = history.job(70, "running", host).request(70, slot(pool))
+		writer.request(60, slot(pool))
+		loader.acquire(50, table)
+		return running
+	}
+	addCycle("h", "pool", "table")
+	addCycle("stuck", "other-pool", "other-table").acquire(40, "other-table")
+
+	p := openConsole(t, history.serve(t, server.Config{}).url, "")
+	p.awaitText(rootsCard, "running")
+	for _, session := range []string{"writer", "loader"} {
+		p.visit(sessionPage(session, "h"))
+		p.awaitText(".graph .self", session)
+		p.wantText(".callout", "running on h has held pool", "the queue depends on the other holders")
+		p.wantCount(".callout .cause", 1)
+		p.wantText(".graph", "loader CIRCULAR", "running ROOT BLOCKER")
+	}
+	p.wantCount(".graph .pill", 3) // the pool is both above and below the loader
+	p.screenshot("session-circular")
+
+	p.visit("#/lock?name=pool")
+	p.awaitText("[data-key=Holders]", "loader circular")
+	p.wantText(".callout", "running on h has held pool")
+
+	p.visit("#/problems")
+	p.click("a", "Show the cycle")
+	p.awaitText("main", "other-pool is a semaphore, but 2 of its holders were stuck")
 }
 
 func TestConsoleRevokeRechecksItsTarget(t *testing.T) {

@@ -1,5 +1,6 @@
 import { call } from "../api.js";
 import { h } from "../dom.js";
+import { number } from "../format.js";
 import { href } from "../route.js";
 import { badge, card, columns, heading, muted, none, note, table } from "../ui/components.js";
 import { graph, lockNode, sessionNode } from "../ui/graph.js";
@@ -34,8 +35,17 @@ function cycleCard({ session: victim, cycle }) {
     return card("Cycle", null, note("One acquire caused many victims, and only the first ones have their cycle."));
   }
   const closed = cycle.at(-1).blocker.id === cycle[0].waiter.id && cycle[0].waiter.id !== "";
-  return card("Cycle", null, cycleGraph(victim, cycle, closed), !closed && note("This is only a part of the cycle."));
+  return card(
+    "Cycle",
+    null,
+    cycleGraph(victim, cycle, closed),
+    cycle.filter(({ stuckHolders }) => stuckHolders > 0).map(semaphoreNote),
+    !closed && note("This is only a part of the cycle."),
+  );
 }
+
+const semaphoreNote = ({ lock, stuckHolders }) =>
+  note([lockLink(lock), ` is a semaphore, but ${number(stuckHolders)} of its holders were stuck.`]);
 
 // A redacted edge hides its waiter, but the edge before it may name that session.
 function waiterAt(cycle, i) {

@@ -12,6 +12,9 @@ import { endedBadly, timeline, timelineLegend } from "../ui/timeline.js";
 
 const problemsPerKind = 5;
 
+const isCircular = (holder) => holder.circular;
+const circularMark = (holder) => isCircular(holder) && [" ", badge("waiting", "circular")];
+
 export const section = "locks";
 
 export const title = ({ params }) => params.name ?? "Lock";
@@ -28,7 +31,8 @@ export async function load({ name }) {
   if (sessionId) {
     chain = await call("GetWaitChain", { sessionId }).catch(ignore("not_found", "permission_denied"));
   }
-  const holderIsWaiting = chain?.links.length > 1 && chain.links[0].lock.name === name;
+  const first = chain?.links[0]?.lock;
+  const holderIsWaiting = first?.name === name && (chain.links.length > 1 || first.holders.some(isCircular));
   return { lock, intervals, problems, chain: holderIsWaiting && chain };
 }
 
@@ -81,7 +85,7 @@ function holdersCard(app, lock) {
     "Holders",
     null,
     table(holders, ({ lease }) => lease.token, [
-      ["Session", ({ session, lease }) => [sessionLink(session), revokedMark(lease)]],
+      ["Session", (holder) => [sessionLink(holder.session), revokedMark(holder.lease), circularMark(holder)]],
       ["Host", ({ session }) => host(session)],
       ["Metadata", ({ session }) => metadata(session), "optional"],
       lock.limit > 0 && ["Slot", ({ lease }) => lease.slot ?? none(), "number"],

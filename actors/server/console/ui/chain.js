@@ -1,5 +1,6 @@
 // Interprets a GetWaitChain response. A root blocker is a holder in the chain that is not waiting
-// itself. The holders in continuesAt are waiting, although the response has no link for them.
+// itself. The holders in continuesAt are waiting, although the response has no link for them. So
+// are the circular holders of a semaphore, at which the chain would return to that semaphore (N11).
 
 import { h } from "../dom.js";
 import { count, duration, number } from "../format.js";
@@ -47,12 +48,13 @@ export function rootCallout(app, { links, continuesAt }) {
       const text = [lockLink(lock.name), ` is under a minimum hold for another ${duration(lock.minHold.remaining)}.`];
       return [{ text }];
     }
-    return lock.holders.filter(({ session }) => !waiters.has(session.id)).map(describe);
+    return lock.holders.filter(({ session, circular }) => !circular && !waiters.has(session.id)).map(describe);
   };
   const causes = locksOf(links).reverse().flatMap(causesAt);
 
   const causeElement = ({ key, text, action }) => h("div", { class: "cause", key }, h("p", {}, text), action);
   const more = causes.length - maxRoots;
+  const semaphore = locksOf(links).find(({ holders }) => holders.some(({ circular }) => circular));
   const hasUnlistedHolders = links.some(({ lock }) => lock.holderCount > lock.holders.length);
   return h(
     "section",
@@ -64,6 +66,13 @@ export function rootCallout(app, { links, continuesAt }) {
       h("h2", {}, causes.length > 1 ? "Root blockers" : "Root blocker"),
       causes.slice(0, maxRoots).map(causeElement),
       more > 0 && h("p", {}, `And ${number(more)} more.`),
+      semaphore &&
+        h(
+          "p",
+          {},
+          ["A holder of ", lockLink(semaphore.name), " waits for its queue in turn."],
+          " That is no deadlock: the queue depends on the other holders.",
+        ),
       hasUnlistedHolders &&
         h("p", {}, "A shared lock has too many holders to follow, so there may be other root blockers."),
     ),
@@ -117,8 +126,9 @@ export function chainGraph(self, contended, { links, continuesAt }) {
     } else {
       nodes.set(id, sessionNode(session, { detail: `waiting ${duration(waitedFor)}` }));
     }
-    nodes.set(lockID(lock), lockNode(lock.name));
-    edges.push([id, lockID(lock)], [lockID(lock), self.id]);
+    const held = `held ${lock.name}`; // a semaphore may occur again further down
+    nodes.set(held, lockNode(lock.name));
+    edges.push([id, held], [held, self.id]);
     ownLease ??= lock.holders.find((holder) => holder.session.id === self.id);
   }
   addSession(self, ownLease);
@@ -135,15 +145,21 @@ export function chainGraph(self, contended, { links, continuesAt }) {
 
   for (const lock of locksOf(links)) {
     nodes.set(lockID(lock), lockNode(lock.name, isRedacted(lock)));
-    // Holders that wait are always drawn, because the chain continues through them.
-    const isWaiting = ({ session }) => waiters.has(session.id) || continuesAt.includes(session.id);
+    // The holders through which the chain continues are always drawn, and circular ones last.
+    const isLink = ({ session: { id }, circular }) => !circular && (waiters.has(id) || continuesAt.includes(id));
     const quota = lock.holderCount > maxBranches ? maxBranches - 1 : maxBranches;
     const drawn = lock.holders
-      .toSorted((a, b) => isWaiting(b) - isWaiting(a))
-      .filter((holder, i) => i < quota || isWaiting(holder));
+      .toSorted((a, b) => isLink(b) - isLink(a) || a.circular - b.circular)
+      .filter((holder, i) => i < quota || isLink(holder));
     for (const holder of drawn) {
-      addSession(holder.session, holder);
-      edges.push([lockID(lock), holder.session.id]);
+      let { id } = holder.session;
+      if (holder.circular) {
+        id = `circular ${id} ${lock.name}`;
+        nodes.set(id, sessionNode(holder.session, { via: "held by", detail: "waiting", tag: "Circular" }));
+      } else {
+        addSession(holder.session, holder);
+      }
+      edges.push([lockID(lock), id]);
     }
     const more = lock.holderCount - drawn.length;
     if (more > 0 || lock.minHold) {

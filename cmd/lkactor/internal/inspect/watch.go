@@ -83,6 +83,9 @@ func formatEvent(e *pb.Event) string {
 	for _, edge := range e.Cycle {
 		fmt.Fprintf(&text, "\n    %s waits for %s on %s",
 			cli.SessionLabel(edge.Waiter), cli.SessionLabel(edge.Blocker), escape.Terminal(edge.Lock))
+		if edge.StuckHolders > 0 {
+			fmt.Fprintf(&text, " (%d of its holders are stuck)", edge.StuckHolders)
+		}
 	}
 	return text.String()
 }

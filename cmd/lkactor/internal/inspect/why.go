@@ -176,6 +176,10 @@ func (t *waitTree) addLock(ctx context.Context, name string, depth int) error {
 	}
 	for _, h := range lock.Holders {
 		t.line(depth, "%s is %s", name, cli.FormatHolder(h))
+		if h.Circular {
+			t.addCircular(h, depth+1)
+			continue
+		}
 		waiting, err := t.addChain(ctx, h.Session.Id, depth+1)
 		if err != nil {
 			return err
@@ -191,6 +195,12 @@ func (t *waitTree) addLock(ctx context.Context, name string, depth int) error {
 		t.noteBlocker(candidates[0])
 	}
 	return nil
+}
+
+// addCircular says why the tree ends at a holder that is waiting (N11).
+func (t *waitTree) addCircular(h *pb.Holder, depth int) {
+	t.line(depth, "%s waits for this queue in turn, so the queue depends on the other holders",
+		cli.SessionLabel(h.Session))
 }
 
 func (t *waitTree) addWaiter(lock *pb.Lock, w *pb.Waiter, depth int) {
@@ -302,6 +312,8 @@ func (t *waitTree) addLink(
 		})
 		var err error
 		switch {
+		case h.Circular:
+			t.addCircular(h, depth+2)
 		case next >= 0:
 			err = t.addLink(ctx, chain, chain.Links[next], depth+2)
 		case slices.Contains(chain.ContinuesAt, h.Session.Id):

@@ -26,7 +26,9 @@ func blockersOf(lock *pb.Lock) (all []*blocker) {
 		all = append(all, &blocker{lock: lock.Name, minHold: lock.MinHold})
 	}
 	for _, h := range lock.Holders {
-		all = append(all, &blocker{lock: lock.Name, holder: h})
+		if !h.Circular {
+			all = append(all, &blocker{lock: lock.Name, holder: h})
+		}
 	}
 	return all
 }

@@ -76,6 +76,7 @@ type Event struct {
 	Locks []string `json:"-"`
 
 	session *lease.ClientInfo   // the client, if it is known
+	options lease.Options       // of the lease or request
 	others  []*lease.ClientInfo // the other clients in a deadlock or a stale write
 	request *Event              // for a deadlock, the Queued event that closed it, which all its victims share
 

@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
+	"github.com/leasekeeper/lkactor/deadlock"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
 // A State holds the holders and queues that result from a sequence of events. The zero value is
@@ -31,6 +33,9 @@ type LockState struct {
 type Claim struct {
 	Event
 	Revoked bool `json:"revoked,omitzero"`
+	// Circular marks a holder of a semaphore that waits for the semaphore's own queue, which
+	// therefore depends on the other holders (N11).
+	Circular bool `json:"circular,omitzero"`
 
 	order int
 }
@@ -66,6 +71,7 @@ func (s *State) Locks(at Time, lock, client string) []*LockState {
 	claims := slices.SortedFunc(maps.Values(s.claims), func(a, b *Claim) int {
 		return cmp.Or(strings.Compare(a.Lock, b.Lock), cmp.Compare(a.order, b.order))
 	})
+	markCircular(claims)
 	involved := make(map[string]bool)
 	for _, c := range claims {
 		if c.Involves(lock, client) {
@@ -94,6 +100,40 @@ func (s *State) Locks(at Time, lock, client string) []*LockState {
 	return locks
 }
 
+// markCircular sets Circular in the claims, which must be sorted by lock and then by arrival.
+func markCircular(claims []*Claim) {
+	if !slices.ContainsFunc(claims, func(c *Claim) bool { return c.Kind == Queued && c.options.Limit > 1 }) {
+		return
+	}
+	var graph deadlock.Graph
+	var response deadlock.Response
+	var search deadlock.FindCircular
+	clients := make(map[string]*lease.ClientInfo)
+	types := map[Kind]lease.EventType{Queued: lease.EventQueued, Granted: lease.EventGranted}
+	for i, c := range claims {
+		if i == 0 || claims[i-1].Lock != c.Lock {
+			search.Locks = append(search.Locks, len(search.Locks))
+		}
+		if clients[c.Client] == nil {
+			clients[c.Client] = &lease.ClientInfo{Name: c.Client, Index: len(clients), Age: 1}
+		}
+		if eventType, ok := types[c.Kind]; ok {
+			entry := lease.Entry{Lock: c.Lock, Client: clients[c.Client], Token: c.Token, Options: c.options}
+			events := []lease.Event{{Type: eventType, Entry: entry}}
+			update := &deadlock.Update{Lock: len(search.Locks) - 1, Events: events}
+			if _, err := graph.Handle(update, &response); err != nil {
+				return // the events contradict each other, so there is no graph
+			}
+		}
+	}
+	if _, err := graph.Handle(&search, &response); err != nil {
+		return
+	}
+	for _, c := range claims {
+		c.Circular = c.Kind == Granted && response.Circular[c.Lock][clients[c.Client]]
+	}
+}
+
 // String describes the lock on several lines, without a final newline.
 func (l *LockState) String() string {
 	reference := &Event{At: l.At}
@@ -108,6 +148,9 @@ func (l *LockState) String() string {
 			line += ", until " + reference.format(c.Expires)
 		}
 		lines = append(lines, line)
+		if c.Circular {
+			lines = append(lines, "    it waits for this queue in turn, so the queue depends on the other holders")
+		}
 	}
 	if c := l.MinHold; c != nil {
 		lines = append(lines, fmt.Sprintf("  blocked until %s by the minimum hold of %s with token %d",

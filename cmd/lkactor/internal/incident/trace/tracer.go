@@ -77,6 +77,7 @@ func (t *tracer) describe(change *lease.Event) *Event {
 	e.Lock = change.Lock
 	e.Token = change.Token
 	e.Shared = change.Mode == lease.Shared
+	e.options = change.Options
 	e.setClient(change.Client)
 
 	client := escape.Quoted(e.Client)
@@ -232,6 +233,9 @@ func (t *tracer) deadlock(e *Event, d *lease.Deadlock) {
 		}
 		e.Locks = append(e.Locks, w.Lock)
 		line := fmt.Sprintf("%s waits for %s, %s", escape.Quoted(w.Waiter.Name), escape.Quoted(w.Lock), blocker)
+		if w.StuckHolders > 0 {
+			line += fmt.Sprintf(" (%d of its holders are stuck)", w.StuckHolders)
+		}
 		e.Cycle = append(e.Cycle, line)
 	}
 }
