@@ -24,25 +24,42 @@ func build(t *testing.T, flags ...string) string {
 	return program
 }
 
+// These locate the constant ClusterVersion.
+const (
+	machineDir    = "../../../sequencer/machine/"
+	versionFile   = machineDir + "version.go"
+	versionMarker = "const ClusterVersion = "
+)
+
+// buildWithFiles builds a program in which each key of files is replaced by the file in its value.
+func buildWithFiles(t *testing.T, files map[string]string) string {
+	t.Helper()
+	data, err := json.Marshal(map[string]any{"Replace": files})
+	check(t, err)
+	overlay := filepath.Join(t.TempDir(), "overlay.json")
+	check(t, os.WriteFile(overlay, data, 0o666))
+	return build(t, "-overlay", overlay)
+}
+
+// buildForClusterVersion1 builds a program that supports no later cluster version.
+func buildForClusterVersion1(t *testing.T) string {
+	t.Helper()
+	return buildWithFiles(t, map[string]string{versionFile: copyWithInsertion(t, versionFile, versionMarker, "1 // ")})
+}
+
 // buildNextRelease builds a program that supports one more cluster version. That version rejects
 // the lock "retired".
 func buildNextRelease(t *testing.T) string {
 	t.Helper()
-	const dir = "../../../sequencer/machine/"
-	const version = "const ClusterVersion = "
 	const applyRequest = "applyRequest(req *pb.Request, newSessionID string) *pb.Response {"
 	const newRule = `
 		if m.live.version == ClusterVersion && req.GetAcquire().GetLock() == "retired" {
 			return request.Invalid("lock", "is retired").Response()
 		}`
-	data, err := json.Marshal(map[string]any{"Replace": map[string]string{
-		dir + "version.go": copyWithInsertion(t, dir+"version.go", version, "1 + "),
-		dir + "live.go":    copyWithInsertion(t, dir+"live.go", applyRequest, newRule),
-	}})
-	check(t, err)
-	overlay := filepath.Join(t.TempDir(), "overlay.json")
-	check(t, os.WriteFile(overlay, data, 0o666))
-	return build(t, "-overlay", overlay)
+	return buildWithFiles(t, map[string]string{
+		versionFile:            copyWithInsertion(t, versionFile, versionMarker, "1 + "),
+		machineDir + "live.go": copyWithInsertion(t, machineDir+"live.go", applyRequest, newRule),
+	})
 }
 
 // copyWithInsertion returns the path of a copy of a file in which text follows the first marker.
