@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"log"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,31 +21,175 @@ import (
 	"github.com/leasekeeper/lkactor/actors/locktest"
 )
 
-// exportTask returns a task that locks its tables one by one, in the given order.
-func exportTask(name string, tables []string) job.Task {
+// watched returns a context that ends a test whose jobs are stuck.
+func watched(t *testing.T) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), 24*time.Hour)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+func wantSuccesses(t *testing.T, results []*job.Done, count int) {
+	t.Helper()
+	if len(results) != count {
+		t.Errorf("got %d results, want %d", len(results), count)
+	}
+	for _, done := range results {
+		if done.Err != nil {
+			t.Errorf("%s: %v", done.Name, done.Err)
+		}
+	}
+}
+
+func countSessions(t *testing.T, c *client.Client) (open, holding int) {
+	t.Helper()
+	for session, err := range c.Sessions(t.Context(), "") {
+		if err != nil {
+			t.Fatal(err)
+		}
+		open++
+		if session.LeaseCount > 0 {
+			holding++
+		}
+	}
+	return open, holding
+}
+
+func TestSchedulerLimitsJobsAndConnections(t *testing.T) {
+	locktest.Run(t, func(t *testing.T, env *locktest.Env) {
+		var working atomic.Int32
+		var tasks []job.Task
+		for i := range 30 {
+			task := export{name: "job", inputs: []string{"tables/in"}, output: fmt.Sprint("tables/", i)}.task()
+			task.Func = func(ctx context.Context, _ *client.Group) error {
+				working.Add(1)
+				<-ctx.Done()
+				return context.Cause(ctx)
+			}
+			tasks = append(tasks, task)
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		results := make(chan []*job.Done)
+		go func() { results <- runAll(ctx, env.System, env.Client, tasks) }()
+		time.Sleep(time.Minute)
+		if open, _ := countSessions(t, env.Client); open != maxRunning || working.Load() != 3 {
+			t.Errorf("%d jobs run and %d work, want %d and 3", open, working.Load(), maxRunning)
+		}
+		cancel()
+		if got := len(<-results); got != maxRunning {
+			t.Errorf("got %d results after the cancellation, want %d", got, maxRunning)
+		}
+	})
+}
+
+// The guide says how the name of a pool decides what a waiting job holds.
+func TestWaiterHoldsAPoolThatSortsFirst(t *testing.T) {
+	for pool, wantHolders := range map[string]uint32{"db/pool": 1, "warehouse/pool": 0} {
+		locktest.Run(t, func(t *testing.T, env *locktest.Env) {
+			locks := []client.Claim{client.Lock("tables/a"), client.Lock(pool, client.Limit(3))}
+			task := job.Task{Name: "job", Locks: locks, Func: func(context.Context, *client.Group) error { return nil }}
+			results := make(chan []*job.Done)
+			err := env.Client.WithLock(t.Context(), "tables/a", func(ctx context.Context, _ *client.Lease) error {
+				go func() { results <- runAll(t.Context(), env.System, env.Client, []job.Task{task}) }()
+				time.Sleep(time.Minute)
+				state, err := env.Client.GetLock(ctx, pool)
+				if state.GetHolderCount() != wantHolders {
+					t.Errorf("%s has %d holders, want %d", pool, state.GetHolderCount(), wantHolders)
+				}
+				return err
+			})
+			if err != nil {
+				t.Error(err)
+			}
+			wantSuccesses(t, <-results, 1)
+		})
+	}
+}
+
+// discoveringTask returns a task that locks its tables one by one, in the given order.
+func discoveringTask(name string, tables []string, work func(context.Context, *client.Group) error) job.Task {
 	run := func(ctx context.Context, g *client.Group) error {
 		for _, table := range tables {
 			if _, err := g.Acquire(ctx, table); err != nil {
 				return err // after a deadlock, the job calls this function again
 			}
 		}
-		return export(ctx, g.Leases())
+		return work(ctx, g)
 	}
-	return job.Task{Name: name, Func: run}
+	admission := client.Lock("admission", client.Limit(8)) // only 8 such jobs run at once
+	return job.Task{Name: name, Locks: []client.Claim{admission}, Func: run}
 }
 
 func TestJobsThatDeadlockFinish(t *testing.T) {
 	locktest.Run(t, func(t *testing.T, env *locktest.Env) {
-		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
-		defer cancel()
 		var tasks []job.Task
 		for i := range 100 {
-			tasks = append(tasks, exportTask(fmt.Sprint("job-", i), randomTables()))
+			e := randomExport(i)
+			tasks = append(tasks, discoveringTask(e.name, append(e.inputs, e.output), e.run))
 		}
-		for _, done := range runAll(ctx, env.System, env.Client, tasks) {
-			if done.Err != nil {
-				t.Errorf("%s: %v", done.Name, done.Err)
+		wantSuccesses(t, runAll(watched(t), env.System, env.Client, tasks), len(tasks))
+	})
+}
+
+func TestAdmissionHoldsAcrossSchedulers(t *testing.T) {
+	locktest.Run(t, func(t *testing.T, env *locktest.Env) {
+		const schedulers = 3
+		work := func(context.Context, *client.Group) error {
+			time.Sleep(time.Hour)
+			return nil
+		}
+		var wg sync.WaitGroup
+		for s := range schedulers {
+			var tasks []job.Task
+			for i := range maxRunning {
+				tasks = append(tasks, discoveringTask("job", []string{fmt.Sprint("tables/", s, "-", i)}, work))
 			}
+			wg.Go(func() { wantSuccesses(t, runAll(watched(t), env.System, env.Client, tasks), len(tasks)) })
+		}
+		time.Sleep(time.Minute)
+		if open, holding := countSessions(t, env.Client); open != schedulers*maxRunning || holding != 8 {
+			t.Errorf("%d of %d jobs hold locks, want 8 of %d", holding, open, schedulers*maxRunning)
+		}
+		wg.Wait()
+	})
+}
+
+// refreshTask returns a task that reads a table, and rebuilds it if it is stale.
+func refreshTask(table string, isStale func() bool, rebuild func(context.Context, client.Token) error) job.Task {
+	run := func(ctx context.Context, g *client.Group) error {
+		if !isStale() {
+			return nil
+		}
+		if err := g.Lease(table).Release(ctx); err != nil {
+			return err
+		}
+		l, err := g.Acquire(ctx, table)
+		if err != nil {
+			return err
+		}
+		if !isStale() { // read again, because another job may have written in between
+			return nil
+		}
+		return rebuild(ctx, l.Token())
+	}
+	return job.Task{Name: "refresh", Locks: []client.Claim{client.Lock(table, client.Shared())}, Func: run}
+}
+
+func TestOneOfManyReadersRebuilds(t *testing.T) {
+	locktest.Run(t, func(t *testing.T, env *locktest.Env) {
+		var reads, rebuilds atomic.Int32
+		isStale := func() bool {
+			reads.Add(1)
+			time.Sleep(time.Second) // so that all jobs find the table stale
+			return rebuilds.Load() == 0
+		}
+		rebuild := func(ctx context.Context, _ client.Token) error {
+			rebuilds.Add(1)
+			return context.Cause(ctx)
+		}
+		tasks := slices.Repeat([]job.Task{refreshTask("tables/a", isStale, rebuild)}, maxRunning)
+		wantSuccesses(t, runAll(watched(t), env.System, env.Client, tasks), len(tasks))
+		if reads.Load() != 2*maxRunning || rebuilds.Load() != 1 {
+			t.Errorf("got %d reads and %d rebuilds, want %d and 1", reads.Load(), rebuilds.Load(), 2*maxRunning)
 		}
 	})
 }

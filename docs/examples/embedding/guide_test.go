@@ -22,7 +22,7 @@ var (
 	indentation = regexp.MustCompile(`(?m)^\t+`)
 )
 
-// Each piece of Go code in the guide must be an excerpt from an example.
+// Each piece of Go code in the actor guides must be an excerpt from an example.
 func TestGuideShowsTheCode(t *testing.T) {
 	names, err := filepath.Glob("../*/*.go")
 	if err != nil {
@@ -32,15 +32,20 @@ func TestGuideShowsTheCode(t *testing.T) {
 	for _, name := range names {
 		examples.WriteString(indentation.ReplaceAllString(read(t, name), ""))
 	}
-	guide := read(t, "../../guides/actors.md")
-	for _, block := range goBlock.FindAllStringSubmatch(guide, -1) {
-		if !strings.Contains(examples.String(), indentation.ReplaceAllString(block[1], "")) {
-			t.Errorf("no example has this code of actors.md:\n%s", block[1])
+	documents := []string{
+		"guides/actors.md", "guides/actors-cluster.md", "guides/actors-operations.md", "guides/actors-testing.md",
+		"reference/jobs.md",
+	}
+	for _, document := range documents {
+		for _, block := range goBlock.FindAllStringSubmatch(read(t, "../../"+document), -1) {
+			if !strings.Contains(examples.String(), indentation.ReplaceAllString(block[1], "")) {
+				t.Errorf("no example has this code of %s:\n%s", document, block[1])
+			}
 		}
 	}
-	for _, name := range []string{"main.go", "main_test.go"} {
-		if !strings.Contains(guide, "```go\n"+read(t, name)+"```") {
-			t.Errorf("actors.md does not show all of %s", name)
+	for name, guide := range map[string]string{"main.go": "actors.md", "main_test.go": "actors-testing.md"} {
+		if !strings.Contains(read(t, "../../guides/"+guide), "```go\n"+read(t, name)+"```") {
+			t.Errorf("%s does not show all of %s", guide, name)
 		}
 	}
 }

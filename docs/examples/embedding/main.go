@@ -1,4 +1,4 @@
-// Command embedding runs 30 jobs that each need up to three of six tables.
+// Command embedding runs 30 jobs that share six tables and a pool of three connections.
 package main
 
 import (
@@ -15,10 +15,39 @@ import (
 	"github.com/leasekeeper/lkactor/actors/job"
 )
 
-// A scheduler runs all of its tasks at once, and stops when they have ended.
+const maxRunning = 8 // jobs, including those that wait for a lock
+
+// An export reads some tables and writes another, over one connection.
+type export struct {
+	name   string
+	inputs []string
+	output string
+}
+
+func (e export) task() job.Task {
+	locks := []client.Claim{client.Lock(e.output), client.Lock("warehouse/pool", client.Limit(3))}
+	for _, table := range e.inputs {
+		locks = append(locks, client.Lock(table, client.Shared()))
+	}
+	return job.Task{Name: e.name, Locks: locks, Func: e.run}
+}
+
+// run stands in for real work, which sends the token with its writes.
+func (e export) run(ctx context.Context, g *client.Group) error {
+	fmt.Println(e.name, "writes", e.output, "with token", g.Lease(e.output).Token())
+	select {
+	case <-time.After(10 * time.Millisecond):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// A scheduler runs maxRunning tasks at a time, and stops when all have ended.
 type scheduler struct {
 	client  *client.Client
-	tasks   []job.Task
+	pending []job.Task
+	running int
 	results []*job.Done
 	stopped chan struct{}
 }
@@ -26,67 +55,46 @@ type scheduler struct {
 func (s *scheduler) Receive(ctx actor.Context) {
 	switch msg := ctx.Message().(type) {
 	case *actor.Started:
-		for _, task := range s.tasks {
-			ctx.Spawn(actor.PropsFromProducer(job.Run(s.client, task)))
-		}
+		s.startJobs(ctx)
 	case *job.Done:
+		s.running--
 		s.results = append(s.results, msg)
+		s.startJobs(ctx)
+	case *actor.Stopping, *actor.Restarting:
+		s.pending = nil // an actor that is stopping must spawn nothing
 	case *actor.Stopped:
 		close(s.stopped)
-		return
 	}
-	if len(s.results) == len(s.tasks) {
+}
+
+func (s *scheduler) startJobs(ctx actor.Context) {
+	for s.running < maxRunning && len(s.pending) > 0 {
+		ctx.Spawn(actor.PropsFromProducer(job.Run(s.client, s.pending[0])))
+		s.pending = s.pending[1:]
+		s.running++
+	}
+	if s.running == 0 {
 		ctx.Stop(ctx.Self())
 	}
 }
 
-// runAll returns the results in the order in which the tasks ended. Canceling ctx stops the tasks.
+// runAll returns the results in the order in which the jobs ended. Canceling ctx stops the jobs.
 func runAll(ctx context.Context, system *actor.ActorSystem, c *client.Client, tasks []job.Task) []*job.Done {
-	s := &scheduler{client: c, tasks: tasks, stopped: make(chan struct{})}
+	s := &scheduler{client: c, pending: tasks, stopped: make(chan struct{})}
 	noRestarts := actor.WithSupervisor(actor.NewOneForOneStrategy(0, 0, actor.DefaultDecider))
 	pid := system.Root.Spawn(actor.PropsFromProducer(func() actor.Actor { return s }, noRestarts))
-	select {
-	case <-s.stopped:
-	case <-ctx.Done():
-		system.Root.Stop(pid)
-		<-s.stopped
-	}
+	unregister := context.AfterFunc(ctx, func() { system.Root.Stop(pid) })
+	defer unregister()
+	<-s.stopped
 	return s.results
 }
 
-// newTasks returns 30 tasks that each call work with the leases on a few tables.
-func newTasks(work func(context.Context, []*client.Lease) error) []job.Task {
-	var tasks []job.Task
-	for i := range 30 {
-		var locks []client.Claim
-		for _, table := range randomTables() {
-			locks = append(locks, client.Lock(table))
-		}
-		tasks = append(tasks, job.Task{
-			Name:  fmt.Sprint("job-", i),
-			Locks: locks,
-			Func:  func(ctx context.Context, g *client.Group) error { return work(ctx, g.Leases()) },
-		})
-	}
-	return tasks
-}
-
-func randomTables() []string {
+func randomExport(i int) export {
 	var tables []string
 	for _, n := range rand.Perm(6)[:1+rand.N(3)] {
 		tables = append(tables, fmt.Sprint("tables/", n))
 	}
-	return tables
-}
-
-// export stands in for real work, which sends each lease's token with its writes.
-func export(ctx context.Context, _ []*client.Lease) error {
-	select {
-	case <-time.After(10 * time.Millisecond):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	return export{name: fmt.Sprint("job-", i), inputs: tables[1:], output: tables[0]}
 }
 
 func main() {
@@ -96,15 +104,18 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	for _, done := range runAll(ctx, system, engine.Client(), newTasks(export)) {
+	var tasks []job.Task
+	for i := range 30 {
+		tasks = append(tasks, randomExport(i).task())
+	}
+	for _, done := range runAll(ctx, system, engine.Client(), tasks) {
 		if done.Err != nil {
 			fmt.Println(done.Name, "failed:", done.Err)
 		} else {
 			fmt.Println(done.Name, "finished")
 		}
 	}
-	err = engine.Stop(ctx)
-	if err != nil {
+	if err := engine.Stop(ctx); err != nil {
 		log.Fatal(err)
 	}
 }

@@ -16,17 +16,28 @@ func TestAllJobsFinishWithoutOverlap(t *testing.T) {
 	locktest.Run(t, func(t *testing.T, env *locktest.Env) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
-		var inUse sync.Map
-		tasks := newTasks(func(ctx context.Context, leases []*client.Lease) error {
-			for _, l := range leases {
-				_, locked := inUse.LoadOrStore(l.Lock(), true)
-				if locked {
-					t.Errorf("two jobs use %s", l.Lock())
+		var writing sync.Map
+		var tasks []job.Task
+		for i := range 100 {
+			e := randomExport(i)
+			task := e.task()
+			task.Func = func(context.Context, *client.Group) error {
+				if _, busy := writing.LoadOrStore(e.output, true); busy {
+					t.Errorf("two jobs write %s", e.output)
 				}
-				defer inUse.Delete(l.Lock())
+				defer writing.Delete(e.output)
+				for range 10 {
+					for _, table := range e.inputs {
+						if _, busy := writing.Load(table); busy {
+							t.Errorf("%s reads %s while another job writes it", e.name, table)
+						}
+					}
+					time.Sleep(time.Second)
+				}
+				return nil
 			}
-			return export(ctx, leases)
-		})
+			tasks = append(tasks, task)
+		}
 		results := runAll(ctx, env.System, env.Client, tasks)
 		if len(results) != len(tasks) {
 			t.Errorf("got %d results, want %d", len(results), len(tasks))
