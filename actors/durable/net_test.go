@@ -20,6 +20,7 @@ type fakeNetwork struct {
 	routes    map[[2]string]*route // from one address to another
 	conns     map[*conn]bool
 	drops     func(from, to string) bool // see dropDials
+	dnsDelay  time.Duration
 }
 
 // A route carries the data of all connections from one address to another.
@@ -107,6 +108,19 @@ func (h host) Listen(address string) (net.Listener, error) {
 	l := &listener{network: h.fakeNetwork, address: address}
 	h.change(func() { h.listeners[address] = l })
 	return l, nil
+}
+
+// LookupHost returns the name itself, after the network's delay.
+func (h host) LookupHost(ctx context.Context, name string) ([]string, error) {
+	h.mu.Lock()
+	delay := h.dnsDelay
+	h.mu.Unlock()
+	select {
+	case <-time.After(delay):
+		return []string{name}, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
 }
 
 func (h host) Dial(ctx context.Context, address string) (net.Conn, error) {

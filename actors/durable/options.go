@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -81,7 +82,8 @@ type Cluster struct {
 	// once the other listed members have confirmed that they hold no other cluster.
 	Members map[string]string
 	// Listen is the address (host:port) to bind. The default is this member's address in Members,
-	// which is the one that the others dial.
+	// which is the one that the others dial. If that has a DNS name, the default is its port on all
+	// interfaces, so that the member can start while the DNS is down.
 	Listen string
 	// Join makes a member with an empty directory wait for [Journal.AddMember] instead of starting
 	// a new cluster. Members then needs only this member's address.
@@ -113,13 +115,22 @@ func (o Options) withDefaults() (Options, error) {
 	}
 
 	c := *o.Cluster
-	c.Listen = cmp.Or(c.Listen, c.Members[o.Member])
+	c.Listen = cmp.Or(c.Listen, defaultListen(c.Members[o.Member]))
 	c.Timeout = cmp.Or(c.Timeout, DefaultTimeout)
 	if c.network == nil {
 		c.network = peer.TCP{}
 	}
 	o.Cluster = &c
 	return o, c.validate(o.Member)
+}
+
+// defaultListen returns the address to bind for a member's address; see Cluster.Listen.
+func defaultListen(address string) string {
+	host, port, _ := net.SplitHostPort(address) // validate reports a malformed address
+	if _, err := netip.ParseAddr(host); err == nil || host == "localhost" {
+		return address
+	}
+	return net.JoinHostPort("", port)
 }
 
 // checkDirectory returns an error if a member with these options must not start on a directory.

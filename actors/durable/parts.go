@@ -165,14 +165,17 @@ func (p *parts) listen(c *Cluster, members func() *member.Table, logger *slog.Lo
 		Timeout: c.Timeout,
 		Logger:  logger,
 	}
-	p.dialer = peer.NewDialer(config)
 	p.server, err = peer.Listen(c.Listen, config)
-	return err
+	if err != nil {
+		return err
+	}
+	p.dialer = p.server.Dialer()
+	return nil
 }
 
 // connect adds the parts that talk to other members, and their handlers.
 func (p *parts) connect(c *Cluster) {
-	p.links = peer.NewLinks(p.ctx, p.server, p.dialer, p.node)
+	p.links = peer.NewLinks(p.ctx, p.server, p.node)
 	p.network = p.links
 	if c.intercept != nil {
 		p.network = c.intercept(p.links)

@@ -98,7 +98,7 @@ func (p *peers) link(self member.Member, others ...member.Member) *linkedPeer {
 	server := p.serve(config)
 	ctx, cancel := context.WithCancel(p.t.Context())
 	l := new(linkedPeer)
-	l.Links = peer.NewLinks(ctx, server, peer.NewDialer(config), l)
+	l.Links = peer.NewLinks(ctx, server, l)
 	l.stop = func() {
 		cancel()
 		server.Close()

@@ -14,6 +14,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -48,6 +49,8 @@ type lookup struct {
 	started  time.Time
 	previous []string // the last good addresses before this lookup
 
+	suggested atomic.Pointer[string] // see Dialer.Suggest; nil if there is none
+
 	done chan struct{} // closed once ips or err is set
 	ips  []string
 	err  error
@@ -70,11 +73,22 @@ func (l *lookup) lastGood() []string {
 	return l.previous
 }
 
+// candidates returns the answer or, without one, the addresses to fall back on.
+func (l *lookup) candidates() []string {
+	if l.finished() && l.err == nil {
+		return l.ips
+	}
+	if ip := l.suggested.Load(); ip != nil && !slices.Contains(l.previous, *ip) {
+		return append(slices.Clip(l.previous), *ip)
+	}
+	return l.previous
+}
+
 // await returns the addresses to dial. It waits for the answer, but only for its head start if
 // there are earlier addresses to fall back on.
 func (l *lookup) await(ctx context.Context) []string {
 	var fallBack <-chan time.Time
-	if len(l.previous) > 0 {
+	if len(l.candidates()) > 0 {
 		fallBack = time.After(headStart - time.Since(l.started))
 	}
 	select {
@@ -82,7 +96,7 @@ func (l *lookup) await(ctx context.Context) []string {
 	case <-fallBack:
 	case <-ctx.Done():
 	}
-	return l.lastGood()
+	return l.candidates()
 }
 
 // problem returns an error if the lookup has failed or is slow.
@@ -111,6 +125,19 @@ func (d *Dialer) Prefetch(address string) {
 	}
 }
 
+// Suggest adds ip to the addresses that are tried if the lookup for a "host:port" address fails or
+// is slow, in place of any earlier suggestion. It helps a process that has never had an answer. The
+// caller must verify who is at the other end of each connection.
+func (d *Dialer) Suggest(address, ip string) {
+	host, isName := hostName(address)
+	if !isName {
+		return
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.lookUpLocked(host).suggested.Store(&ip)
+}
+
 // Problem returns an error if the latest lookup for a "host:port" address has failed or is slow.
 func (d *Dialer) Problem(address string) error {
 	host, _ := hostName(address)
@@ -126,11 +153,16 @@ func (d *Dialer) Problem(address string) error {
 func (d *Dialer) lookUp(host string) *lookup {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	return d.lookUpLocked(host)
+}
+
+func (d *Dialer) lookUpLocked(host string) *lookup {
 	l := &lookup{host: host, started: time.Now(), done: make(chan struct{})}
 	if latest := d.lookups[host]; latest == nil {
 		d.makeRoom()
 	} else if latest.finished() {
 		l.previous = latest.lastGood()
+		l.suggested.Store(latest.suggested.Load())
 	} else {
 		return latest
 	}
@@ -194,7 +226,7 @@ func (d *Dialer) Dial(ctx context.Context, address string) (net.Conn, error) {
 
 	attempt, cancel := context.WithCancel(ctx)
 	defer cancel()
-	hasMoved := func() bool { return !slices.Equal(ips, l.lastGood()) }
+	hasMoved := func() bool { return !slices.Equal(ips, l.candidates()) }
 	go func() {
 		select {
 		case <-l.done:
@@ -206,7 +238,7 @@ func (d *Dialer) Dial(ctx context.Context, address string) (net.Conn, error) {
 	}()
 	conn, err := d.dialAny(attempt, ips, port)
 	if err != nil && hasMoved() {
-		conn, err = d.dialAny(ctx, l.lastGood(), port)
+		conn, err = d.dialAny(ctx, l.candidates(), port)
 	}
 	if problem := l.problem(); err != nil && problem != nil {
 		return nil, fmt.Errorf("%w; at the last known address: %w", problem, err)

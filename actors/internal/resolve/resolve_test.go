@@ -170,6 +170,24 @@ func TestAddressesSurviveAnyNumberOfFailures(t *testing.T) {
 	})
 }
 
+func TestSuggestionIsTheLastResort(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.answer(time.Second)
+		w.Suggest("h:7", "1.0.0.8")
+		w.Suggest("h:7", "1.0.0.9")
+		w.wantDial(t, time.Second, "1.0.0.9:7 in 250ms")
+		time.Sleep(time.Second)
+		w.answer(0, "2.0.0.1")
+		w.wantDial(t, time.Second, "refused in 0s")
+		w.answer(0)
+		w.wantDial(t, time.Second, "1.0.0.9:7 in 0s")
+		w.answer(0, "1.0.0.1")
+		w.wantDial(t, time.Second, "1.0.0.1:7 in 0s")
+		w.answer(0)
+		w.wantDial(t, time.Second, "1.0.0.1:7 in 0s")
+	})
+}
+
 func TestLosingConnectionIsClosed(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.answer(0, "4.0.0.1", "1.0.0.2")

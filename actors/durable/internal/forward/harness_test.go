@@ -37,6 +37,10 @@ type pipeNetwork struct {
 
 func (n *pipeNetwork) Listen(string) (net.Listener, error) { return n, nil }
 
+func (*pipeNetwork) LookupHost(_ context.Context, host string) ([]string, error) {
+	return []string{host}, nil
+}
+
 func (n *pipeNetwork) Dial(context.Context, string) (net.Conn, error) {
 	n.dials.Add(1)
 	client, server := net.Pipe()

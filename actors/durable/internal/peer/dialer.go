@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
+	"github.com/leasekeeper/lkactor/actors/internal/resolve"
 )
 
 // maxRefusalBytes limits the text of a refusal.
@@ -33,11 +34,20 @@ type RefusedError struct{ Reason string }
 
 func (e *RefusedError) Error() string { return e.Reason }
 
-// A Dialer opens connections to other members. It is safe for concurrent use.
-type Dialer struct{ config Config }
+// A Dialer opens connections to other members. It remembers their IP addresses, for when the DNS
+// fails. It is safe for concurrent use.
+type Dialer struct {
+	config Config
+	hosts  resolve.Dialer
+}
 
 // NewDialer returns a dialer.
-func NewDialer(config Config) *Dialer { return &Dialer{config} }
+func NewDialer(config Config) *Dialer {
+	return &Dialer{
+		config: config,
+		hosts:  resolve.Dialer{LookupHost: config.Network.LookupHost, DialIP: config.Network.Dial},
+	}
+}
 
 // Timeout returns how long to wait for a member that should respond at once.
 func (d *Dialer) Timeout() time.Duration { return 2 * d.config.Timeout }
@@ -71,12 +81,16 @@ func (d *Dialer) Dial(ctx context.Context, to member.Member) (*Conn, error) {
 	if err != nil {
 		return nil, fmt.Errorf("connecting to %s: %w", to.Address, err)
 	}
+	if problem := d.hosts.Problem(to.Address); problem != nil {
+		d.config.Logger.Warn("reached a member at its last known IP address; check the name servers",
+			"member", to.Name, "error", problem)
+	}
 	return &Conn{dialer: d, to: to, http: conn}, nil
 }
 
 // connect opens a connection, and verifies the certificate at its other end.
 func (d *Dialer) connect(ctx context.Context, to member.Member) (net.Conn, error) {
-	conn, err := d.config.Network.Dial(ctx, to.Address)
+	conn, err := d.hosts.Dial(ctx, to.Address)
 	if err != nil || d.config.TLS == nil {
 		return conn, err
 	}

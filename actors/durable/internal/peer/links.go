@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/binary"
 	"io"
+	"net"
 	"net/http"
 	"slices"
 	"sync"
@@ -47,6 +48,10 @@ type Receiver interface {
 // A member that lags may not know its leader, or only an old address of it, and must still respond.
 // So every sender of a Raft stream gets a link too, and the address that it announces is tried if
 // the one in the table fails.
+//
+// A member that starts while the DNS is down knows no IP addresses, but the others remember its
+// own. It answers them at the IP addresses from which their streams come. That is safe even if a
+// proxy or NAT makes those wrong, because every connection verifies the member at its other end.
 type Links struct {
 	ctx      context.Context
 	dialer   *Dialer
@@ -60,8 +65,8 @@ type Links struct {
 }
 
 // NewLinks registers Raft's handlers with a server. The links close when ctx is done.
-func NewLinks(ctx context.Context, server *Server, dialer *Dialer, receiver Receiver) *Links {
-	ls := &Links{ctx: ctx, dialer: dialer, receiver: receiver}
+func NewLinks(ctx context.Context, server *Server, receiver Receiver) *Links {
+	ls := &Links{ctx: ctx, dialer: server.dialer, receiver: receiver}
 	server.Handle(raftPath, SameCluster, ls.serveMessages)
 	server.Handle(snapshotPath, SameCluster, ls.serveSnapshot)
 	return ls
@@ -181,6 +186,9 @@ func (ls *Links) Send(m *raftpb.Message) {
 // SendSnapshot implements node.Network. It uses a connection of its own, so that heartbeats do not
 // wait behind the file.
 func (ls *Links) SendSnapshot(ctx context.Context, to member.Member, term uint64, file io.Reader) error {
+	if conn, err := ls.Conn(to.ID); err == nil {
+		to = conn.to // the table may have an old address
+	}
 	header := bytes.NewReader(binary.BigEndian.AppendUint64(nil, term))
 	response, err := ls.dialer.Post(ctx, to, snapshotPath, io.MultiReader(header, file))
 	if err != nil {
@@ -199,6 +207,9 @@ func (ls *Links) serveSnapshot(_ http.ResponseWriter, r *http.Request, from Send
 
 // serveMessages receives the messages of another member's link.
 func (ls *Links) serveMessages(w http.ResponseWriter, r *http.Request, from Sender) error {
+	if ip, _, err := net.SplitHostPort(r.RemoteAddr); err == nil {
+		ls.dialer.hosts.Suggest(from.Address, ip)
+	}
 	remove := ls.addInbound(from)
 	defer remove()
 	_ = http.NewResponseController(w).Flush() // on failure, reading fails too

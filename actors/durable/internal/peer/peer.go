@@ -55,6 +55,8 @@ type Config struct {
 // A Network opens connections. Tests substitute one that they can partition.
 type Network interface {
 	Listen(address string) (net.Listener, error)
+	LookupHost(ctx context.Context, host string) ([]string, error)
+	// Dial connects to a port of an address from LookupHost.
 	Dial(ctx context.Context, address string) (net.Conn, error)
 }
 
@@ -63,6 +65,11 @@ type TCP struct{}
 
 // Listen implements [Network].
 func (TCP) Listen(address string) (net.Listener, error) { return net.Listen("tcp", address) }
+
+// LookupHost implements [Network].
+func (TCP) LookupHost(ctx context.Context, host string) ([]string, error) {
+	return net.DefaultResolver.LookupHost(ctx, host)
+}
 
 // Dial implements [Network].
 func (TCP) Dial(ctx context.Context, address string) (net.Conn, error) {

@@ -37,18 +37,17 @@ func (from Sender) checkNotRemoved(table *member.Table) error {
 
 // isVouchedFor reports whether another member's table lists m.
 func (s *Server) isVouchedFor(ctx context.Context, m member.Member) bool {
-	dialer := NewDialer(s.config)
 	body, _ := json.Marshal(m) // it has only strings and numbers
 	var requests sync.WaitGroup
 	defer requests.Wait()
-	ctx, cancel := context.WithTimeout(ctx, dialer.Timeout())
+	ctx, cancel := context.WithTimeout(ctx, s.dialer.Timeout())
 	defer cancel()
 
 	others := s.config.Members().Select(func(other member.Member) bool { return other.ID != s.config.Self.ID })
 	answers := make(chan bool, len(others))
 	for _, other := range others {
 		requests.Go(func() {
-			response, err := dialer.Post(ctx, other, vouchPath, bytes.NewReader(body))
+			response, err := s.dialer.Post(ctx, other, vouchPath, bytes.NewReader(body))
 			if err == nil {
 				_ = response.Close()
 			}

@@ -42,6 +42,7 @@ type Handler func(w http.ResponseWriter, r *http.Request, from Sender) error
 // A Server answers the requests of other members.
 type Server struct {
 	config   Config
+	dialer   *Dialer
 	listener net.Listener
 	mux      *http.ServeMux
 	http     *http.Server
@@ -59,7 +60,7 @@ func Listen(address string, config Config) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listening for other members: %w", err)
 	}
-	s := &Server{config: config, mux: http.NewServeMux()}
+	s := &Server{config: config, dialer: NewDialer(config), mux: http.NewServeMux()}
 	s.listener = &listener{Listener: l, config: &s.config}
 	s.Handle(vouchPath, KnownMembers, s.serveVouch)
 
@@ -84,6 +85,9 @@ func Listen(address string, config Config) (*Server, error) {
 	}
 	return s, nil
 }
+
+// Dialer returns the dialer that all parts of this member share.
+func (s *Server) Dialer() *Dialer { return s.dialer }
 
 // Handle registers the handler of a path.
 func (s *Server) Handle(path string, audience Audience, handle Handler) {

@@ -132,15 +132,30 @@ func checkLeader(cluster *pb.ClusterStatus) error {
 		if m.Error == "" {
 			return nil
 		}
-		return cli.Exitf(cli.ExitUnavailable, "the leader %q is unreachable; unless it is replaced within seconds, "+
-			"check for a firewall that blocks new connections", m.Name)
+		hint := "check for a firewall that blocks new connections"
+		if blamesDNS(m) {
+			hint = dnsHint
+		}
+		return cli.Exitf(cli.ExitUnavailable, "the leader %q is unreachable; unless it is replaced within seconds, %s",
+			m.Name, hint)
 	}
 	for _, m := range cluster.Members {
 		if m.Problem != "" {
 			return cli.Exitf(cli.ExitUnavailable, "member %q %s", m.Name, escape.Message(m.Problem))
 		}
 	}
-	return cli.Exitf(cli.ExitUnavailable, "no leader: a majority of the members must be running and connected")
+	const noLeader = "no leader: a majority of the members must be running and connected"
+	if i := slices.IndexFunc(cluster.Members, blamesDNS); i >= 0 {
+		return cli.Exitf(cli.ExitUnavailable, "%s; %q is unreachable: %s", noLeader, cluster.Members[i].Name, dnsHint)
+	}
+	return cli.Exitf(cli.ExitUnavailable, noLeader)
+}
+
+const dnsHint = "the DNS is slow or fails for its name, so check the members' name servers, and that it is running"
+
+// blamesDNS reports whether a member is unreachable, and the lookup of its name was slow or failed.
+func blamesDNS(m *pb.Member) bool {
+	return strings.Contains(m.Error, "DNS is slow") || strings.Contains(m.Error, "DNS failed")
 }
 
 // checkRedundancy returns an error that says what to do about each server that takes no part in
@@ -149,6 +164,9 @@ func checkRedundancy(cluster *pb.ClusterStatus) error {
 	var faults []string
 	for _, m := range cluster.Members {
 		switch {
+		case blamesDNS(m):
+			faults = append(faults, fmt.Sprintf("%q is unreachable: %s, or if it is gone for good, run %s",
+				m.Name, dnsHint, memberCommand("replace", m)))
 		case m.Error != "":
 			faults = append(faults, fmt.Sprintf("%q is unreachable: start it or check the network, "+
 				"or if it has lost its directory, run %s", m.Name, memberCommand("replace", m)))

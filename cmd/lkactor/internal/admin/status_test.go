@@ -52,3 +52,18 @@ func TestStatusFailsWithoutRedundancy(t *testing.T) {
 		}
 	}
 }
+
+func TestStatusBlamesTheDNS(t *testing.T) {
+	for _, cause := range []string{"DNS is slow: no answer for a after 2s", "DNS failed: lookup a: no such host"} {
+		members := []*pb.Member{{Name: "a", Error: "connecting to a:1: " + cause}, {Name: "b", Voter: true}}
+		for _, err := range []error{
+			checkLeader(&pb.ClusterStatus{Members: members}),
+			checkLeader(&pb.ClusterStatus{Members: members, Leader: "a"}),
+			checkRedundancy(&pb.ClusterStatus{Members: members, Leader: "b"}),
+		} {
+			if text := err.Error(); !strings.Contains(text, "name servers") || strings.Contains(text, "firewall") {
+				t.Errorf("after %q, the error is %q", cause, text)
+			}
+		}
+	}
+}

@@ -54,7 +54,7 @@ func (s *serveFlags) addFlags(f *pflag.FlagSet) {
 
 	s.journal.addFlags(f)
 	f.StringVar(&s.clusterListen, "cluster-listen", "",
-		"`ADDR` to bind for members (default: the one\nadvertised in --cluster or --join)")
+		"`ADDR` to bind for members (default: the one\nin --cluster or --join; for a DNS name, its\nport on all interfaces)")
 	f.DurationVar(&s.electionTimeout, "election-timeout", durable.DefaultTimeout,
 		"`TIME` without a heartbeat after which members\nelect a new leader")
 	s.skip.addFlag(f)

@@ -1,0 +1,96 @@
+package durable
+
+import (
+	"errors"
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/leasekeeper/lkactor/actors/logtest"
+)
+
+// delayDNS makes every lookup take some time.
+func (c *cluster) delayDNS(delay time.Duration) {
+	c.network.change(func() { c.network.dnsDelay = delay })
+}
+
+// inDNSBubble is like synctest.Test, but lets the lookups end, which outlive their members.
+func inDNSBubble(t *testing.T, f func(*testing.T)) {
+	synctest.Test(t, func(t *testing.T) {
+		t.Cleanup(func() { time.Sleep(time.Minute) })
+		f(t)
+	})
+}
+
+func TestMembersRestartWithoutTheDNS(t *testing.T) {
+	t.Parallel()
+	for name, delay := range map[string]time.Duration{"slow": 5 * time.Second, "silent": time.Hour} {
+		t.Run(name, func(t *testing.T) {
+			inDNSBubble(t, func(t *testing.T) {
+				c := newCluster(t, Options{})
+				c.converge()
+				c.delayDNS(delay)
+				log := new(logtest.Buffer)
+				c.logger = slog.New(slog.NewTextHandler(log, nil))
+				for _, name := range []string{"a", "b", "c"} {
+					c.members[name].stop()
+					began := time.Now()
+					m := c.start(name)
+					eventually(t, "the restarted member", m.isReady)
+					equal(t, "it took less than 2 s", time.Since(began) < 2*time.Second, true)
+					m.acquire(name)
+					equal(t, "its status", c.next(m).statusOf(m).Error, "")
+				}
+				equal(t, "the log blames the DNS", strings.Contains(log.String(), "DNS is slow"), true)
+			})
+		})
+	}
+}
+
+func TestClusterFormsWithASlowDNS(t *testing.T) {
+	t.Parallel()
+	inDNSBubble(t, func(t *testing.T) {
+		c := newStoppedCluster(t, "a", "b", "c")
+		c.delayDNS(5 * time.Second)
+		c.startAll()
+		a := c.lead("a")
+		b := c.members["b"]
+		b.stop()
+		wantError(t, errors.New(a.statusOf(b).Error), "DNS is slow", "connection refused")
+	})
+}
+
+func TestDefaultListenAddressNeedsNoDNS(t *testing.T) {
+	for address, want := range map[string]string{
+		"locks-1.example:7421": ":7421",
+		"localhost:7421":       "localhost:7421",
+		"10.0.0.1:7421":        "10.0.0.1:7421",
+		"[fe80::1%eth0]:7421":  "[fe80::1%eth0]:7421",
+	} {
+		o, _ := Options{Cluster: &Cluster{Members: map[string]string{"a": address}}}.withDefaults()
+		equal(t, "the default for "+address, o.Cluster.Listen, want)
+	}
+}
+
+// The table cannot learn the new address before the member has caught up, because the third member
+// is down.
+func TestMovedMemberGetsASnapshot(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, Options{})
+		a := c.lead("a")
+		c.members["b"].stop()
+		for _, lock := range []string{"L", "M"} {
+			a.acquire(lock)
+			must(t, a.snapshot(t.Context()))
+		}
+		c.members["c"].stop()
+
+		c.addresses["b"] = address("z")
+		b := c.start("b")
+		eventually(t, "the moved member", b.isReady)
+		must(t, a.ReplaceMember(t.Context(), "b", address("z")))
+	})
+}
