@@ -108,6 +108,7 @@ type memberJournal interface {
 	Ready() error
 	Voters() (voters, reachable int)
 	Elections() uint64
+	ReceivedSnapshots() uint64
 	DroppedHistory() uint64
 }
 
@@ -146,6 +147,8 @@ func (m *metrics) observe(handle *sequencer.Handle, journal sequencer.Journal) e
 		"Voters that respond to the leader, including itself. Only the leader reports it.")
 	elections := counter("lkactor.elections", "{election}",
 		"Elections that this member has won, including leadership transfers.")
+	snapshots := counter("lkactor.snapshots.received", "{snapshot}",
+		"Snapshots that this member has installed from a leader, because it was new or too far behind.")
 	cluster := gauge("lkactor.cluster.info", "", "Always 1, with the ID of the cluster that this member has joined.")
 	used := gauge("lkactor.quota.used", "", "Usage of a quota, by user and limit. Only the leader reports it.")
 	quota := gauge("lkactor.quota.max", "", "Size of a quota, by user and limit. Only the leader reports it.")
@@ -156,6 +159,7 @@ func (m *metrics) observe(handle *sequencer.Handle, journal sequencer.Journal) e
 	observeMember := func(o metric.Observer, member memberJournal) {
 		o.ObserveInt64(dropped, int64(member.DroppedHistory()))
 		o.ObserveInt64(elections, int64(member.Elections()))
+		o.ObserveInt64(snapshots, int64(member.ReceivedSnapshots()))
 		if all, responding := member.Voters(); all > 0 {
 			o.ObserveInt64(voters, int64(all))
 			o.ObserveInt64(reachable, int64(responding))
@@ -199,7 +203,7 @@ func (m *metrics) observe(handle *sequencer.Handle, journal sequencer.Journal) e
 	}
 	m.registration, err = m.meter.RegisterCallback(collect,
 		operations, visits, sessions, waiting, oldestWait, dropped, leader, cluster, used, quota,
-		ready, voters, reachable, elections, refusingHold)
+		ready, voters, reachable, elections, snapshots, refusingHold)
 	return err
 }
 

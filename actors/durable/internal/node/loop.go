@@ -330,6 +330,7 @@ func (l *loop) apply(rd raft.Ready) error {
 		if err := l.restore(); err != nil {
 			return err
 		}
+		l.reportInstalled()
 	}
 	for _, e := range rd.CommittedEntries {
 		l.begin("applying a log entry")

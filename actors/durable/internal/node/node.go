@@ -108,6 +108,7 @@ type Node struct {
 	progress  atomic.Pointer[Progress]
 	activity  atomic.Pointer[activity] // nil while the loop is idle
 	elections atomic.Uint64
+	installed atomic.Uint64 // snapshots from a leader
 }
 
 // Progress says how far a member has come in the log.
@@ -176,6 +177,10 @@ func (n *Node) Progress() Progress { return *n.progress.Load() }
 
 // Elections returns the number of terms that this member has led since it started.
 func (n *Node) Elections() uint64 { return n.elections.Load() }
+
+// ReceivedSnapshots returns the number of leaders' snapshots that have replaced this member's state
+// since it started.
+func (n *Node) ReceivedSnapshots() uint64 { return n.installed.Load() }
 
 // Stall describes what has blocked the loop for too long, or returns "" if nothing has.
 func (n *Node) Stall() string {

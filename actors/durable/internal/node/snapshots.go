@@ -114,6 +114,14 @@ func (s *snapshotter) pauseAfterFailure(ctx context.Context, to member.Member, e
 	}
 }
 
+// reportInstalled logs and counts the leader's snapshot, which has just replaced the state.
+func (l *loop) reportInstalled() {
+	newest := l.config.Store.Newest()
+	l.installed.Add(1)
+	l.config.Logger.Info("received a snapshot from the leader",
+		"leader", l.leader.Name, "index", newest.Index, "bytes", newest.Size())
+}
+
 // listsAll reports whether a snapshot can be sent to every member. Raft ignores a snapshot that
 // does not list its receiver.
 func listsAll(s store.Snapshot, members *member.Table) bool {
