@@ -4,6 +4,7 @@ import (
 	"errors"
 	"log/slog"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,6 +15,13 @@ import (
 // delayDNS makes every lookup take some time.
 func (c *cluster) delayDNS(delay time.Duration) {
 	c.network.change(func() { c.network.dnsDelay = delay })
+}
+
+// captureLog returns the log of the members that start from now on.
+func (c *cluster) captureLog() *logtest.Buffer {
+	log := new(logtest.Buffer)
+	c.logger = slog.New(slog.NewTextHandler(log, nil))
+	return log
 }
 
 // inDNSBubble is like synctest.Test, but lets the lookups end, which outlive their members.
@@ -32,8 +40,7 @@ func TestMembersRestartWithoutTheDNS(t *testing.T) {
 				c := newCluster(t, Options{})
 				c.converge()
 				c.delayDNS(delay)
-				log := new(logtest.Buffer)
-				c.logger = slog.New(slog.NewTextHandler(log, nil))
+				log := c.captureLog()
 				for _, name := range []string{"a", "b", "c"} {
 					c.members[name].stop()
 					began := time.Now()
@@ -89,8 +96,63 @@ func TestMovedMemberGetsASnapshot(t *testing.T) {
 		c.members["c"].stop()
 
 		c.addresses["b"] = address("z")
+		log := c.captureLog()
 		b := c.start("b")
 		eventually(t, "the moved member", b.isReady)
+		synctest.Wait()
+		equal(t, "log lines", strings.Count(log.String(), `msg="received a snapshot from the leader" leader=a`), 1)
+		equal(t, "received snapshots", b.metric("snapshots.received"), 1)
+		equal(t, "received snapshots on the leader", a.metric("snapshots.received"), 0)
 		must(t, a.ReplaceMember(t.Context(), "b", address("z")))
+	})
+}
+
+func TestDistanceIsNotTakenForOverload(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newStoppedCluster(t, "a", "b", "c")
+		c.timeout = DefaultTimeout
+		log := c.captureLog()
+		for _, from := range c.addresses {
+			c.network.between(from, c.allAddresses(), func(r *route) { r.latency = 75 * time.Millisecond })
+		}
+		c.startAll()
+		c.converge()
+		atStart := log.String() // every new cluster logs some warnings
+		var jobs sync.WaitGroup
+		for name, m := range c.members {
+			jobs.Go(func() {
+				for range 30 {
+					m.retry(openRequest())
+					if m.engine.Overloaded() {
+						t.Errorf("%s is overloaded", name)
+					}
+				}
+			})
+		}
+		jobs.Wait()
+		if added := strings.TrimPrefix(log.String(), atStart); strings.Contains(added, "level=WARN") {
+			t.Errorf("there are warnings:\n%s", added)
+		}
+	})
+}
+
+func TestManyStatusCallsOpenFewConnections(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, Options{})
+		a := c.lead("a")
+		c.network.between(address("a"), c.allAddresses(), func(r *route) { r.latency = time.Millisecond })
+		var calls sync.WaitGroup
+		for range 100 {
+			calls.Go(func() { a.statusOf(a) })
+		}
+		synctest.Wait()
+		var ends int
+		c.network.change(func() { ends = len(c.network.conns) })
+		if ends > 100 {
+			t.Errorf("%d ends of connections are open", ends)
+		}
+		calls.Wait()
 	})
 }

@@ -3,6 +3,7 @@ package server
 import (
 	"container/list"
 	"context"
+	"errors"
 	"net"
 	"net/http"
 	"sync"
@@ -17,8 +18,6 @@ const (
 	// maxAnonymousConns limits the anonymous connections. A new one replaces the oldest, so idle
 	// connections cannot lock users out.
 	maxAnonymousConns = 1024
-	// Anonymous connections use at most 1/anonymousFileFraction of the file descriptor limit.
-	anonymousFileFraction = 4
 	// Each connection may always have one unauthenticated request in progress. maxAnonymousStreams
 	// limits the additional ones, across all HTTP/2 connections.
 	maxAnonymousStreams = 1024
@@ -31,17 +30,18 @@ const unusedTimeout = idleTimeout + 5*time.Second
 
 // conns tracks the connections of the public port.
 type conns struct {
-	maxAnonymous int
+	maxAnonymous, maxOwned int // see divideFiles
 
 	mu        sync.Mutex
 	open      map[net.Conn]*conn
 	anonymous list.List // of *conn, oldest first
+	owned     int       // the connections that have an owner
 	streams   gauge     // see maxAnonymousStreams
 }
 
 func newConns() *conns {
-	limit := min(maxAnonymousConns, openFileLimit()/anonymousFileFraction)
-	return &conns{maxAnonymous: max(1, int(limit)), open: make(map[net.Conn]*conn)}
+	anonymous, owned := divideFiles(openFileLimit())
+	return &conns{maxAnonymous: anonymous, maxOwned: owned, open: make(map[net.Conn]*conn)}
 }
 
 type conn struct {
@@ -99,6 +99,7 @@ func (cs *conns) update(nc net.Conn, state http.ConnState) {
 		delete(cs.open, nc)
 		cs.unlist(c)
 		if owner := c.owner.Swap(nil); owner != nil {
+			cs.owned--
 			owner.conns.add(-1)
 			c.timer.Stop()
 		}
@@ -114,23 +115,32 @@ func (cs *conns) unlist(c *conn) {
 	}
 }
 
-// adopt assigns c to a user, if it is anonymous. It returns false if the user already has
-// limit connections.
-func (cs *conns) adopt(c *conn, owner *userUsage, limit int) bool {
+var (
+	errUserFull   = errors.New("the user has too many connections")
+	errMemberFull = errors.New("all users together have too many connections")
+)
+
+// adopt assigns c to a user, if it is anonymous. It returns errUserFull if the user already has
+// limit connections, or errMemberFull. The connection then stays anonymous.
+func (cs *conns) adopt(c *conn, owner *userUsage, limit int) error {
 	if c.owner.Load() != nil {
-		return true
+		return nil
 	}
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	if c.element == nil {
-		return true // closed or adopted meanwhile
+		return nil // closed or adopted meanwhile
+	}
+	if cs.owned >= cs.maxOwned {
+		return errMemberFull
 	}
 	if !owner.conns.tryAdd(1, limit) {
-		return false
+		return errUserFull
 	}
+	cs.owned++
 	cs.unlist(c)
 	c.owner.Store(owner)
-	return true
+	return nil
 }
 
 // serveAnonymous calls respond for an unauthenticated request. Beyond maxAnonymousStreams, it

@@ -60,11 +60,12 @@ func (s *Server) authenticated(next http.Handler) http.Handler {
 		c := r.Context().Value(connKey{}).(*conn)
 		c.startCall()
 		defer c.endCall()
-		maxConns := quota.Sessions + quota.Watches + quota.InFlight
-		if !s.conns.adopt(c, x.usage, maxConns) {
-			// The user has too many connections. Close this one, but serve the call first,
-			// because it may be a keepalive.
+		if err := s.conns.adopt(c, x.usage, connLimit(x.quota)); err != nil {
+			// Close this connection, but serve the call first, because it may be a keepalive.
 			w.Header().Set("Connection", "close")
+			if err == errMemberFull {
+				s.engine.RecordRejection(user.Name, errNoFiles(s.conns.maxOwned))
+			}
 		}
 
 		calls := &x.usage.calls[x.class]

@@ -468,7 +468,7 @@ func TestAnonymousStreamsAreBounded(t *testing.T) {
 			cs.streams.add(maxAnonymousStreams - c.free)
 			client := l.send("")
 			if c.authenticated {
-				cs.adopt(cs.anonymous.Front().Value.(*conn), new(userUsage), 1)
+				check(t, cs.adopt(cs.anonymous.Front().Value.(*conn), new(userUsage), 1))
 			}
 			go io.Copy(io.Discard, client)
 			go io.WriteString(client, stalledStreams("", "/"))

@@ -20,6 +20,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/server"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 )
@@ -49,6 +50,15 @@ func isLowerHex(s string) bool { return strings.Trim(s, "0123456789abcdef") == "
 type File struct {
 	byHash        map[string]*server.User
 	byCertificate map[string]*server.User
+	users         []*server.User
+}
+
+// Quotas returns the quota of each user, for [server.CheckFileLimit].
+func (f *File) Quotas() (quotas []actors.Quota) {
+	for _, user := range f.users {
+		quotas = append(quotas, user.Quota)
+	}
+	return quotas
 }
 
 // Parse parses an auth file. Limits that the file omits have the defaults for a user in
@@ -160,6 +170,7 @@ func (f *File) addUser(name string, fields *yaml.Node) error {
 		return fmt.Errorf("user name %q must be 1 to 128 bytes of letters, digits or characters of _.@:/+-", name)
 	}
 	user := &server.User{Name: name, Roles: make(map[string]server.Role), Quota: access.UserQuota()}
+	f.users = append(f.users, user)
 	return eachField(fields, func(field string, value *yaml.Node) error {
 		switch field {
 		case "keys":

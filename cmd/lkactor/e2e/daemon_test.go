@@ -8,11 +8,13 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -196,6 +198,31 @@ func TestAnonymousConnectionsLeaveDescriptorsFree(t *testing.T) {
 		check(t, err)
 		defer conn.Close()
 	}
+	sh.run("lkactor run --server "+address+" --lock a -- true", 0, "^$")
+	srv.stop()
+	if log := srv.out.String(); strings.Contains(log, "too many open files") {
+		t.Errorf("the server ran out of descriptors:\n%s", log)
+	}
+}
+
+func TestIdleConnectionsLeaveDescriptorsForTheLog(t *testing.T) {
+	t.Parallel()
+	const limit = 64
+	sh := newShell(t)
+	srv := sh.startScript(fmt.Sprintf("ulimit -n %d; exec lkactor serve --listen 127.0.0.1:0", limit))
+	address := srv.await(`serves locks on (\S+) `)
+	srv.await("limit of 64 open files leaves room for 16 connections, but the quotas allow 4112; raise")
+	for range 2 * limit {
+		idle := &http.Client{Transport: new(http.Transport), Timeout: time.Minute}
+		defer idle.CloseIdleConnections()
+		resp, err := idle.Post("http://"+address+"/lkactor.v1.LockService/ListLocks", "application/json",
+			strings.NewReader("{}"))
+		check(t, err)
+		_, err = io.Copy(io.Discard, resp.Body)
+		check(t, err)
+		check(t, resp.Body.Close())
+	}
+	srv.await("others close after one call")
 	sh.run("lkactor run --server "+address+" --lock a -- true", 0, "^$")
 	srv.stop()
 	if log := srv.out.String(); strings.Contains(log, "too many open files") {

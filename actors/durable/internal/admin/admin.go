@@ -35,6 +35,9 @@ const (
 	dialBackPath = "/dial-back"
 
 	maxActionBytes = 64 << 10
+	// maxStatusCalls limits the calls of Status that run at once; the others wait. Each opens several
+	// connections between members, which must not take the file descriptors that the log needs.
+	maxStatusCalls = 4
 	// pollInterval is how often an action checks its progress.
 	pollInterval = 20 * time.Millisecond
 	// abortDelay is how long a forwarded action may continue after the leader has changed, in case
@@ -62,11 +65,17 @@ type Admin struct {
 	cluster   *cluster
 	changing  *semaphore.Weighted // held during a step that changes the members
 	backingUp *semaphore.Weighted // held during a backup
+	probing   *semaphore.Weighted // see maxStatusCalls
 }
 
 // New returns an Admin.
 func New(config Config) *Admin {
-	return &Admin{cluster: &cluster{config}, changing: semaphore.NewWeighted(1), backingUp: semaphore.NewWeighted(1)}
+	return &Admin{
+		cluster:   &cluster{config},
+		changing:  semaphore.NewWeighted(1),
+		backingUp: semaphore.NewWeighted(1),
+		probing:   semaphore.NewWeighted(maxStatusCalls),
+	}
 }
 
 // Register makes a server accept the actions and backups that followers forward, and the requests
@@ -224,7 +233,13 @@ func (a *Admin) Resign(ctx context.Context) {
 }
 
 // Status returns this member's view of the cluster.
-func (a *Admin) Status(ctx context.Context) (*pb.ClusterStatus, error) { return a.cluster.status(ctx) }
+func (a *Admin) Status(ctx context.Context) (*pb.ClusterStatus, error) {
+	if err := a.probing.Acquire(ctx, 1); err != nil {
+		return nil, err
+	}
+	defer a.probing.Release(1)
+	return a.cluster.status(ctx)
+}
 
 // EnableVersions runs until the node stops. Whenever this member leads, it enables newer cluster
 // versions as soon as every member supports them.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"os"
@@ -95,9 +96,16 @@ func (s *serveFlags) run(ctx context.Context, stdout io.Writer, log *serverLog) 
 	}
 
 	serverConfig := server.Config{Logger: logger}
-	if s.authFile != "" {
+	if s.authFile == "" {
+		// No usual limit covers the engine's quota of a million sessions.
+		warnIfFewFiles(logger, access.UserQuota())
+	} else {
 		users, err := watchFiles(files, "--auth-file", func(contents [][]byte) (*authfile.File, error) {
-			return authfile.Parse(contents[0])
+			file, err := authfile.Parse(contents[0])
+			if err == nil {
+				warnIfFewFiles(logger, file.Quotas()...)
+			}
+			return file, err
 		}, s.authFile)
 		if err != nil {
 			return err
@@ -168,6 +176,12 @@ func (s *serveFlags) run(ctx context.Context, stdout io.Writer, log *serverLog) 
 	}
 	go files.run(ctx, hangups, logger)
 	return serve(ctx, engine, server.New(engine, serverConfig), listener)
+}
+
+func warnIfFewFiles(logger *slog.Logger, quotas ...actors.Quota) {
+	if err := server.CheckFileLimit(quotas...); err != nil {
+		logger.Warn("the limit of open files is too low", "error", err)
+	}
 }
 
 // newMetrics returns a meter provider and a handler that serves its metrics to Prometheus.
