@@ -100,6 +100,7 @@ func (a *sequencerActor) apply(cmd *pb.Command, call *Call) *pb.Response {
 	a.machine.Advance(lease.Instant(cmd.Time))
 	a.wakeAcquirePolls()
 
+	// A user whose acquire closes a cycle pays more for the next ones; see cycleMemory.
 	cycles := a.machine.Stats().Cycles
 	resp := a.machine.Apply(cmd)
 	if call != nil && a.machine.Stats().Cycles > cycles {

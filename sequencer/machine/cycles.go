@@ -69,6 +69,10 @@ func (m *Machine) deadlockRule() deadlock.Rule {
 
 // breakCycles aborts clients until the request that c has just made, if it is queued, is in no
 // deadlock. It returns their names in abort order (D2 to D6, N8, N11).
+//
+// One search is linear in what is reachable from c, and usually finds all victims. An abort that
+// raises a need, or lets a waiter join a lock's holders, requires another. In the worst case, the
+// work is therefore linear per victim.
 func (m *Machine) breakCycles(c *clientRecord) (aborted []string) {
 	if c.Waiting == "" {
 		return nil

@@ -79,7 +79,7 @@ func edgesOfAcquire(f *machinetest.Fleet, acquire func()) (edges, victims int) {
 func TestN11_CostOfARequest(t *testing.T) {
 	fillPool := func(f *machinetest.Fleet, n int) {
 		for i := range n {
-			f.Take(fmt.Sprint("holder", i), "pool", n)
+			f.AcquireSlot(fmt.Sprint("holder", i), "pool", n)
 		}
 	}
 	awaitL := func(f *machinetest.Fleet, n int) {
@@ -106,13 +106,25 @@ func TestN11_CostOfARequest(t *testing.T) {
 			awaitL(f, n)
 			return n / 2, n/2 + 1, 40 * n // the first four victims get an explanation
 		}},
+		{"each abort raises a need, and costs another search", func(f *machinetest.Fleet, n int) (int, int, int) {
+			const victims = 20
+			fillPool(f, n)
+			f.AcquireSlot("me", "gpus", 2)
+			f.AcquireSlot("running", "gpus", 2)
+			for i := range victims {
+				victim := fmt.Sprint("holder", victims-1-i) // the youngest is first in the queue
+				f.Acquire(victim, "gpus")
+				f.AcquireSlot("behind "+victim, "gpus", 2)
+			}
+			return 1, victims, 5 * n * victims
+		}},
 		{"the queue is long and has many limits", func(f *machinetest.Fleet, n int) (int, int, int) {
 			fillPool(f, 2)
 			awaitL(f, 1)
 			for i := range n {
 				waiter := fmt.Sprint("waiter", i)
 				f.Acquire(waiter, waiter)
-				f.Take(waiter, "pool", 2+i)
+				f.AcquireSlot(waiter, "pool", 2+i)
 			}
 			return 2, 0, 10
 		}},
@@ -121,10 +133,10 @@ func TestN11_CostOfARequest(t *testing.T) {
 			awaitL(f, 1)
 			for i := range n {
 				id := fmt.Sprint(i)
-				f.Take("running"+id, "pool"+id, 2)
-				f.Take("a"+id, "pool"+id, 2)
+				f.AcquireSlot("running"+id, "pool"+id, 2)
+				f.AcquireSlot("a"+id, "pool"+id, 2)
 				f.Acquire("b"+id, "L"+id)
-				f.Take("b"+id, "pool"+id, 2)
+				f.AcquireSlot("b"+id, "pool"+id, 2)
 				f.Acquire("a"+id, "L"+id)
 			}
 			return 2, 0, 10
@@ -137,7 +149,7 @@ func TestN11_CostOfARequest(t *testing.T) {
 				f.Acquire("me", "L")
 				f.Acquire("bystander", "L")
 				limit, wantVictims, maxEdges := test.setup(f, n)
-				edges, victims := edgesOfAcquire(f, func() { f.Take("me", "pool", limit) })
+				edges, victims := edgesOfAcquire(f, func() { f.AcquireSlot("me", "pool", limit) })
 				if victims != wantVictims || edges == 0 || edges > maxEdges {
 					t.Errorf("size %d: %d victims, want %d; %d edges examined, want 1 to %d",
 						n, victims, wantVictims, edges, maxEdges)

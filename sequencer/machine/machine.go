@@ -123,7 +123,7 @@ type Stats struct {
 	Waiters      int    // queued requests
 	GraphHolders int    // holders of the locks in the wait-for graph
 	Visits       uint64 // edges examined by deadlock searches
-	Cycles       uint64 // deadlock searches that found a cycle, even if it was no deadlock (N11)
+	Cycles       uint64 // deadlock searches that found a cycle, even if it was not a deadlock (N11)
 
 	// The remaining fields are zero in a plain machine.
 

@@ -73,10 +73,10 @@ func TestRestoreRejectsInconsistentSnapshots(t *testing.T) {
 
 func TestN11_RestoreAcceptsAHarmlessCycle(t *testing.T) {
 	f := machinetest.NewFleet(t)
-	f.Take("running", "pool", 2)
-	f.Take("a", "pool", 2)
+	f.AcquireSlot("running", "pool", 2)
+	f.AcquireSlot("a", "pool", 2)
 	f.Acquire("b", "L")
-	f.Take("b", "pool", 2)
+	f.AcquireSlot("b", "pool", 2)
 	f.Acquire("a", "L")
 
 	records := machinetest.ReadSnapshot(t, f.Snapshot())

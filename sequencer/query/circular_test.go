@@ -16,11 +16,11 @@ func poolWithCycles(t *testing.T, n int) *machinetest.Fleet {
 	f := machinetest.NewFleet(t)
 	f.Acquire("writer", "team/T")
 	for i := range n {
-		f.Take(fmt.Sprint("job", i), "pool", n+1)
+		f.AcquireSlot(fmt.Sprint("job", i), "pool", n+1)
 		f.Acquire(fmt.Sprint("job", i), "team/T")
 	}
-	f.Take("running", "pool", n+1)
-	f.Take("writer", "pool", n+1)
+	f.AcquireSlot("running", "pool", n+1)
+	f.AcquireSlot("writer", "pool", n+1)
 	return f
 }
 

@@ -47,8 +47,8 @@ func (f *Fleet) Acquire(session string, locks ...string) {
 	}
 }
 
-// Take requests a slot of a semaphore for a session, which it opens if necessary.
-func (f *Fleet) Take(session, lock string, limit int) {
+// AcquireSlot requests a slot of a semaphore for a session, which it opens if necessary.
+func (f *Fleet) AcquireSlot(session, lock string, limit int) {
 	f.Request(&pb.AcquireRequest{SessionId: session, Lock: lock, Mode: pb.Mode_MODE_SHARED, Limit: uint32(limit)})
 }
 
