@@ -100,7 +100,9 @@ class Client:
         holds the first while it waits for the next. The timeout covers all of them. A lock that is
         named twice with different options raises ValueError before anything is acquired.
 
-        The block can release a lease early with Lease.release, and go on under the others.
+        The block can release a lease early with Lease.release, and go on under the others. To
+        acquire more locks in the block, use Client.session with Session.lock_all and Session.lock.
+        A nested Client.lock has another session, which hides deadlocks from the service.
         """
         options = Options(in_name_order(locks), timeout)
         return Block(lambda wait: self._hold(wait, options))

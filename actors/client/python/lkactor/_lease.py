@@ -66,7 +66,8 @@ class Lease:
         self._known_loss = REVOKED if granted.get("revoked") else None
         self._stopped_at = math.inf
         self._deadline = _local_deadline(granted, sent)
-        self._release: Callable[[], None] | None = None  # None if only the end of its block may
+        # None for Client.lock, which releases only when its block ends
+        self._release: Callable[[], None] | None = None
 
     def __repr__(self) -> str:
         return f"<Lease {self.scope!r}, token {self.token}>"
@@ -83,9 +84,13 @@ class Lease:
     def release(self) -> None:
         """Release the lease, on any thread. Further calls do nothing.
 
-        Inside a block, only this lease ends: the block goes on, and may acquire the lock again in
-        any mode. If the lease was lost, release raises LeaseLostError, and the end of its block
-        still does. It waits up to 3 s for the service, unless the lease is from an async with.
+        Inside a block, only this lease ends, and the block goes on. To acquire more locks there,
+        open the block with Client.session and use Session.lock. That may acquire this lock again
+        in any mode, once any minimum hold has ended.
+
+        If the lease was lost, release raises LeaseLostError, or DeadlockError for a victim, and
+        the end of its block still fails. It waits up to 3 s for the service, unless the lease is
+        from an async with.
 
         Client.lock holds its lock until the block ends, so its lease raises RuntimeError.
         """
@@ -95,6 +100,12 @@ class Lease:
                 "to release it sooner, use lock_all, Session.lock or Client.acquire"
             )
         self._release()
+
+    def _check_deadlock(self) -> None:
+        """Raise the DeadlockError that has ended the lease, if any, so that the caller retries."""
+        loss = self._loss()
+        if loss and loss.cause is Cause.DEADLOCK and loss.error:
+            raise loss.error
 
     def _error(self, loss: Loss) -> LeaseLostError:
         return LeaseLostError(f"lock {self.lock!r}, token {self.token}: {loss.text}")

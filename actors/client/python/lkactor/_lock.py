@@ -5,6 +5,8 @@ from dataclasses import KW_ONLY, dataclass
 
 from ._wire import Message, duration
 
+MAX_COUNT = 2**32 - 1  # for limit and max_queue
+
 
 @dataclass(frozen=True)
 class Lock:
@@ -30,8 +32,13 @@ class Lock:
             raise TypeError(f"the name of a lock must be a string, not {self.name!r}")
         if not all(value >= 0 for value in (self.limit, self.min_hold, self.max_queue)):
             raise ValueError(f"lock {self.name!r}: limit, min_hold and max_queue must not be negative or NaN")
+        for option, value in ("limit", self.limit), ("max_queue", self.max_queue):
+            if isinstance(value, bool) or not isinstance(value, int) or value > MAX_COUNT:
+                raise ValueError(f"lock {self.name!r}: {option} must be an integer up to {MAX_COUNT}, not {value!r}")
         if self.limit:
             object.__setattr__(self, "shared", True)  # so that both spellings are equal
+        if self.shared and self.min_hold:
+            raise ValueError(f"lock {self.name!r}: min_hold requires an exclusive lock, without shared or limit")
 
     def __repr__(self) -> str:
         options = {"shared": self.shared, "limit": self.limit, "min_hold": self.min_hold, "max_queue": self.max_queue}

@@ -40,7 +40,8 @@ REFRESH_TIMEOUT = 1.0  # how long that report waits to learn the current holders
 REPORT_RUNNING_AFTER = 10.0  # how long a block may go on after a loss before it is reported
 REPORT_ABORTS = 10  # how often in a row a session may be a deadlock victim before it is reported
 
-UPGRADE_ADVICE = "a shared lease cannot be upgraded: release it, acquire the lock exclusively, and read again"
+NO_UPGRADE = "a shared lease cannot be upgraded"
+UPGRADE_ADVICE = f"{NO_UPGRADE}: release it, acquire the lock exclusively, and read again"
 
 
 @dataclass(frozen=True)
@@ -134,7 +135,8 @@ class Session:
         self._closed = Flag()
         self._close_response: Message = {}
         self._close_by = math.inf  # when the application stops waiting for _closed
-        self._blocks: set[tuple[_Request, ...]] = set()  # running, and not yet reported for it
+        # running blocks that have not been reported as slow to stop
+        self._blocks: set[tuple[_Request, ...]] = set()
         self._mutex = new_mutex()  # guards the following
         self._changed = Flag()  # see _notify
         self._requests: list[_Request] = []
@@ -211,7 +213,8 @@ class Session:
                     if not options.owned:
                         request.caller = NOBODY
                 _starting.difference_update(requests)
-                self._blocks.add(requests)
+                if options.owned:  # Client.acquire has no block that could stop
+                    self._blocks.add(requests)
                 watch = cancel_on_loss(leases) if wait is wait_in_asyncio else nullcontext()
                 with watch:
                     yield {lease.lock: lease for lease in leases}
@@ -243,6 +246,7 @@ class Session:
         if wait is not wait_in_asyncio:  # the session's next acquire waits in any case (step 3)
             run(self._wait_for_clean_up(wait, [request]))
         if self._has_threads() and not lease._is_released():
+            lease._check_deadlock()
             lease.check()
 
     def _finish(self, requests: Sequence[_Request]) -> None:
@@ -369,8 +373,8 @@ class Session:
         """Return an explanation if a holder of the lock is waiting for the caller."""
         held_shared = any(holder["lease"].get("mode") == "MODE_SHARED" for holder in response.get("holders", []))
         if held_shared and not request.shared:
-            block_advice = UPGRADE_ADVICE
-            parent_advice = f"{UPGRADE_ADVICE}; or have the parent take it with --lock"
+            block_advice = f"{UPGRADE_ADVICE}, all in one client.session() and with session.lock"
+            parent_advice = f"{NO_UPGRADE}: give the parent --lock {request.lock!r}"
         else:
             block_advice = "locks are not reentrant (use Client.acquire for a lock that is released elsewhere)"
             parent_advice = "locks are not reentrant"

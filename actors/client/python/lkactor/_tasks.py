@@ -134,7 +134,7 @@ def cancel_on_loss(leases: list[Lease]) -> Iterator[None]:
     def check() -> None:
         if not inside or lost:
             return
-        # Another thread may release a lease at any moment, so test for that second.
+        # Filter out released leases last, because another thread may release one at any moment.
         lost.extend(unreleased([lease for lease in leases if lease._loss()]))
         if lost:
             _losses[task] = _losses.get(task, 0) + 1

@@ -34,7 +34,7 @@ class WaitEdge(_typing.NamedTuple):
     def __str__(self) -> str:
         text = f"{self.waiter!r} waits for {self.lock!r} behind {self.blocker!r}"
         if self.stuck_holders:
-            text += f" ({self.stuck_holders} of its holders are stuck)"
+            text += f" ({self.stuck_holders} of its holders are deadlocked)"
         return text
 
 

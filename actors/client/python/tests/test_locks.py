@@ -188,8 +188,8 @@ def test_store_is_fenced(client):
 def test_invalid_requests_leave_session_usable(client):
     with client.session() as session, session.lock("a") as lease:
         pytest.raises(lkactor.Error, token, session, "a").match("not reentrant")
-        pytest.raises(lkactor.Error, token, session, "b", shared=True, min_hold=1).match("min_hold")
-        pytest.raises(lkactor.Error, token, session, "b", limit=1.5).match("limit")
+        pytest.raises(lkactor.Error, token, session, "b", min_hold=25 * 3600).match("min_hold")
+        pytest.raises(ValueError, token, session, "b", limit=1.5).match("limit")
         assert token(session, "b") == 1
     pytest.raises(lkactor.LeaseLostError, lease.check).match("released")
 
@@ -210,12 +210,18 @@ def test_waiting_for_own_lock_fails_at_once(server, client):
         assert token(client, "b", shared=True) == 2
 
 
+def test_upgrade_in_another_session_says_to_use_one(client):
+    with client.lock_all([Lock("a", shared=True)]):
+        pytest.raises(lkactor.AlreadyHeldError, token, client, "a").match(r"client\.session\(\).*session\.lock")
+
+
 def test_waiting_for_parent_fails_at_once(server, monkeypatch):
     for _ in range(12):  # more than a response lists
         parent = server.call("OpenSession", name="reader", ttl="3600s")["sessionId"]
         server.call("Acquire", sessionId=parent, seq=1, lock="a", mode="MODE_SHARED")
     monkeypatch.setenv("LKACTOR_SESSIONS", f"ended {parent}")
-    pytest.raises(lkactor.AlreadyHeldError, token, lkactor.Client(), "a").match("parent 'lkactor run'.*upgraded")
+    advice = "parent 'lkactor run'.*upgraded: give the parent --lock 'a'$"
+    pytest.raises(lkactor.AlreadyHeldError, token, lkactor.Client(), "a").match(advice)
 
 
 def test_holder_from_the_shell_is_explained(client):

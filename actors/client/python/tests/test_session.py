@@ -436,7 +436,7 @@ def test_deadlock_counts_the_stuck_holders_of_a_semaphore(sim, session):
     with lost("deadlock"), session.lock("table"):
         sim.script["Acquire"] = [status("DEADLOCK", cycle=[edge])]
         error = pytest.raises(lkactor.DeadlockError, enter, session.lock("pool", limit=2)).value
-    assert str(error) == "deadlock: 'a' waits for 'pool' behind 'b' (2 of its holders are stuck)"
+    assert str(error) == "deadlock: 'a' waits for 'pool' behind 'b' (2 of its holders are deadlocked)"
 
 
 def test_deadlock_stops_the_outer_lease_and_may_have_no_cycle(sim, session):
@@ -512,6 +512,40 @@ def test_block_that_ignores_a_loss_is_reported_once(sim, caplog, release):
         assert "under the locks ['a', 'b']" in message
         sim.run(60)
     assert caplog.record_tuples == [("lkactor", logging.WARNING, message)]
+
+
+def test_lost_lease_without_a_block_is_not_reported_as_running(sim, client, caplog):
+    sim.script["KeepAlive"] = [ENDED]
+    lease = client.acquire("a")
+    lease.lost.wait()
+    caplog.clear()
+    sim.run(60)
+    assert caplog.messages == []
+    pytest.raises(lkactor.LeaseLostError, lease.release)
+
+
+def test_release_by_a_victim_raises_the_deadlock(sim, session):
+    with pytest.raises(lkactor.DeadlockError), session.lock("a") as lease:
+        sim.script["Acquire"] = [status("DEADLOCK")]
+        try:
+            enter(session.lock("b"))
+        finally:
+            lease.release()
+
+
+@pytest.mark.parametrize(
+    "options, message",
+    [
+        ({"shared": True, "min_hold": 1}, "min_hold requires an exclusive lock"),
+        ({"limit": 2, "min_hold": 1}, "min_hold requires an exclusive lock"),
+        ({"limit": 2.5}, "limit must be an integer"),
+        ({"limit": True}, "limit must be an integer"),
+        ({"limit": 2**32}, "limit must be an integer"),
+        ({"max_queue": 1.5}, "max_queue must be an integer"),
+    ],
+)
+def test_lock_refuses_invalid_options(options, message):
+    pytest.raises(ValueError, Lock, "a", **options).match(f"lock 'a': {message}")
 
 
 def test_victim_that_stops_in_time_logs_no_warning(sim, session, caplog):
@@ -593,7 +627,8 @@ def test_release_does_not_clear_a_loss(sim, session, loss):
         else:
             sim.script["Acquire"] = [status("DEADLOCK")]
             pytest.raises(lkactor.DeadlockError, enter, session.lock("c"))
-        pytest.raises(lkactor.LeaseLostError, leases["a"].release).match(loss)
+        error = lkactor.DeadlockError if loss == "deadlock" else lkactor.LeaseLostError
+        pytest.raises(error, leases["a"].release).match(loss)
         leases["a"].release()
         assert [body["lock"] for body in sim.bodies("Release")] == ["a"]
 
