@@ -161,7 +161,8 @@ func (s *Session) awaitGrant(ctx context.Context, o *acquireOptions) (l *Lease, 
 			return nil, last, fmt.Errorf("%w: it ended before the grant arrived", ErrLeaseLost)
 		case pb.AcquireStatus_ACQUIRE_STATUS_ALREADY_HELD:
 			final = true
-			return nil, last, alreadyHeld("this session", s.heldMode(req.Lock), req.Mode)
+			const upgrade = "release it, acquire the lock exclusively, and read again"
+			return nil, last, alreadyHeld("this session", upgrade, s.heldMode(req.Lock), req.Mode)
 		default:
 			err, known := statusErrors[last.GetStatus()]
 			if !known {

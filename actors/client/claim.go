@@ -22,32 +22,38 @@ func Lock(name string, opts ...Option) Claim {
 	return Claim{lock: name, opts: slices.Clone(opts)}
 }
 
-// describe returns the options of c that the service sees, as in "shared with TTL(1m0s)". Two
-// claims on a lock make the same request if their descriptions are equal.
-func (c Claim) describe() string {
+// request returns the options of c that the service sees.
+func (c Claim) request() *pb.AcquireRequest {
 	var o acquireOptions
 	for _, opt := range c.opts {
 		opt(&o)
 	}
+	return &o.req
+}
+
+// describe returns the request of c as text, such as "shared with TTL(1m0s)". Two claims on a lock
+// make the same request if their descriptions are equal.
+func (c Claim) describe() string {
+	req := c.request()
 	var options []string
-	if o.req.Limit > 0 {
-		options = append(options, fmt.Sprintf("Limit(%d)", o.req.Limit))
+	if req.Limit > 0 {
+		options = append(options, fmt.Sprintf("Limit(%d)", req.Limit))
 	}
-	if o.req.NoWait {
+	if req.NoWait {
 		options = append(options, "NoWait()")
 	}
-	if o.req.MaxQueue > 0 {
-		options = append(options, fmt.Sprintf("MaxQueue(%d)", o.req.MaxQueue))
+	if req.MaxQueue > 0 {
+		options = append(options, fmt.Sprintf("MaxQueue(%d)", req.MaxQueue))
 	}
-	if ttl := o.req.Ttl.AsDuration(); ttl != 0 {
+	if ttl := req.Ttl.AsDuration(); ttl != 0 {
 		options = append(options, fmt.Sprintf("TTL(%v)", ttl))
 	}
-	if hold := o.req.MinHold.AsDuration(); hold != 0 {
+	if hold := req.MinHold.AsDuration(); hold != 0 {
 		options = append(options, fmt.Sprintf("MinHold(%v)", hold))
 	}
 
 	mode := "exclusive"
-	if o.req.Mode == pb.Mode_MODE_SHARED {
+	if req.Mode == pb.Mode_MODE_SHARED {
 		mode = "shared"
 	}
 	if len(options) == 0 {
@@ -57,14 +63,21 @@ func (c Claim) describe() string {
 }
 
 // inNameOrder returns a sorted copy of claims that has only the first claim on each lock. It
-// returns an error if two claims on a lock differ.
+// returns an error if two claims on a lock differ, or if a shared claim has a minimum hold.
 func inNameOrder(claims []Claim) ([]Claim, error) {
+	for _, c := range claims {
+		if req := c.request(); req.Mode == pb.Mode_MODE_SHARED && req.MinHold.AsDuration() != 0 {
+			err := fmt.Errorf("%w: MinHold requires an exclusive lock, but the claim is %s",
+				ErrInvalidArgument, c.describe())
+			return nil, &AcquireError{Lock: c.lock, Err: err}
+		}
+	}
 	claims = slices.Clone(claims)
 	slices.SortStableFunc(claims, func(a, b Claim) int { return cmp.Compare(a.lock, b.lock) })
 	for i := 1; i < len(claims); i++ {
 		a, b := claims[i-1], claims[i]
 		if a.lock == b.lock && a.describe() != b.describe() {
-			err := fmt.Errorf("%w: the lock is listed twice, as %s and as %s; list it once",
+			err := fmt.Errorf("%w: the lock is named twice, as %s and as %s; keep one of them",
 				ErrInvalidArgument, a.describe(), b.describe())
 			return nil, &AcquireError{Lock: a.lock, Err: err}
 		}

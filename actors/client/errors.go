@@ -111,7 +111,7 @@ func (e *AcquireError) Error() string {
 	for _, edge := range e.Response.GetCycle() {
 		wait := fmt.Sprintf("%q waits for %q on %q", edge.GetWaiter().GetName(), edge.GetBlocker().GetName(), edge.Lock)
 		if edge.StuckHolders > 0 {
-			wait += fmt.Sprintf(" (%d of its holders are stuck)", edge.StuckHolders)
+			wait += fmt.Sprintf(" (%d of its holders are deadlocked)", edge.StuckHolders)
 		}
 		details = append(details, wait)
 	}

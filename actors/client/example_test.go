@@ -93,6 +93,10 @@ func ExampleSession_Transact() {
 	defer s.Close()
 
 	err = s.Transact(context.Background(), func(ctx context.Context, g *client.Group) error {
+		// Jobs that discover their locks abort each other less often if only a few run at once.
+		if _, err := g.Acquire(ctx, "admission", client.Limit(8)); err != nil {
+			return err
+		}
 		for _, account := range []string{"accounts/bob", "accounts/alice"} {
 			if _, err := g.Acquire(ctx, account); err != nil {
 				return err // after a deadlock, Transact starts over
@@ -104,7 +108,7 @@ func ExampleSession_Transact() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	// Output: holding 2 locks
+	// Output: holding 3 locks
 }
 
 func ExampleClient_Watch() {

@@ -10,8 +10,9 @@ import (
 // [Session.Transact] create groups. A Group is safe for concurrent use.
 //
 // [Lease.Release] takes one lease out of the group. The work goes on under the others, and may
-// acquire that lock again in any mode. A lease that is known to be lost stays in the group even
-// after its release, so the group still reports the loss.
+// acquire that lock again in any mode, once any minimum hold has ended (see [MinHold]). A lease
+// that is known to be lost stays in the group even after its release, so the group still reports
+// the loss.
 type Group struct {
 	session *Session
 	ctx     context.Context
@@ -19,7 +20,11 @@ type Group struct {
 	// single is set by WithLock, whose work ends with its only lease. It is set before that lease
 	// is added.
 	single bool
-	leases []*Lease // guarded by session.mu
+
+	// The remaining fields are guarded by session.mu.
+	leases []*Lease
+	// minHolds has, for each lock, the last lease with a minimum hold that has left the group.
+	minHolds map[string]*Lease
 }
 
 func (s *Session) newGroup(parent context.Context) *Group {
@@ -74,8 +79,8 @@ func (g *Group) Acquire(ctx context.Context, lock string, opts ...Option) (*Leas
 
 // AcquireAll acquires the claimed locks in name order, each with its own options, and adds the
 // leases to the group. It holds the first lock while it waits for the next. Identical claims count
-// once. If two claims on a lock differ, it acquires nothing and returns [ErrInvalidArgument]. Other
-// errors are as for [Group.Acquire].
+// once. If two claims on a lock differ, or a shared one has [MinHold], it acquires nothing and
+// returns [ErrInvalidArgument]. Other errors are as for [Group.Acquire].
 func (g *Group) AcquireAll(ctx context.Context, claims ...Claim) error {
 	claims, err := inNameOrder(claims)
 	if err != nil {
@@ -141,6 +146,18 @@ func (g *Group) stop() error {
 	}
 	g.cancel(errReleased)
 	return errors.Join(losses...)
+}
+
+// clearMinHolds clears the minimum holds of the leases that were released early (N10). The
+// session's next acquire waits for that.
+func (g *Group) clearMinHolds() {
+	s := g.session
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, l := range g.minHolds {
+		req := l.queueRelease(true)
+		s.cleanUpInBackground(req)
+	}
 }
 
 // finish releases the group, waiting a bounded time. It returns an error only if a lease was lost.

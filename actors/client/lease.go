@@ -30,6 +30,7 @@ type Lease struct {
 	seq     uint64
 	granted *pb.Lease
 	ownTTL  bool // it was acquired with TTL
+	minHold bool // it was acquired with MinHold
 	margin  time.Duration
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
@@ -66,6 +67,7 @@ func (s *Session) addLease(
 		seq:      req.Seq,
 		granted:  granted,
 		ownTTL:   req.Ttl.AsDuration() > 0,
+		minHold:  req.MinHold.AsDuration() > 0,
 		margin:   min(duration/20, maxMargin),
 		deadline: localDeadline(granted, sent),
 	}
@@ -369,6 +371,12 @@ func (l *Lease) leaveGroup() {
 	}
 	g.leases = slices.DeleteFunc(g.leases, func(member *Lease) bool { return member == l })
 	l.group = nil
+	if l.minHold {
+		if g.minHolds == nil {
+			g.minHolds = make(map[string]*Lease)
+		}
+		g.minHolds[l.Lock()] = l
+	}
 }
 
 // stop cancels the contexts of the lease and its group.

@@ -51,23 +51,25 @@ func (c *Client) checkNotNested(
 			continue
 		}
 		holder := "an enclosing call"
+		upgrade := "make that call acquire the lock exclusively"
 		if slices.Contains(c.parents, id) {
 			holder = "a parent 'lkactor run' or 'lkactor acquire'"
+			upgrade = fmt.Sprintf("give the parent --lock %q", req.Lock)
 		}
 		var held pb.Mode
 		if len(resp.Holders) > 0 {
 			held = resp.Holders[0].GetLease().GetMode() // all holders have the same mode
 		}
-		return alreadyHeld(holder, held, req.Mode)
+		return alreadyHeld(holder, upgrade, held, req.Mode)
 	}
 	return nil
 }
 
 // alreadyHeld returns the error for a request that would wait for its own caller, the holder.
-func alreadyHeld(holder string, held, wanted pb.Mode) error {
+// upgrade says how to get an exclusive lease if the holder has a shared one.
+func alreadyHeld(holder, upgrade string, held, wanted pb.Mode) error {
 	if held == pb.Mode_MODE_SHARED && wanted != pb.Mode_MODE_SHARED {
-		return fmt.Errorf("%w by %s, and a shared lease cannot be upgraded: "+
-			"release it, acquire the lock exclusively, and read again", ErrAlreadyHeld, holder)
+		return fmt.Errorf("%w by %s, and a shared lease cannot be upgraded: %s", ErrAlreadyHeld, holder, upgrade)
 	}
 	return fmt.Errorf("%w by %s, and locks are not reentrant", ErrAlreadyHeld, holder)
 }

@@ -55,7 +55,7 @@ func TestParentProcessIsFoundAmongManyHolders(t *testing.T) {
 		t.Setenv(pb.SessionsVariable, "ended "+parent.ID())
 		child := newClient(t, engine.RoundTrip)
 		err := child.WithLock(timeout(t, time.Hour), "L", doNothing)
-		wantMessage(t, err, "already held by a parent 'lkactor run'")
+		wantMessage(t, err, `already held by a parent 'lkactor run'.*upgraded: give the parent --lock "L"`)
 	})
 }
 

@@ -84,17 +84,18 @@ func TestReaderReleasesAndBecomesAWriter(t *testing.T) {
 func TestUpgradeErrorSaysWhatToDo(t *testing.T) {
 	const (
 		upgrade   = "a shared lease cannot be upgraded: release it, acquire the lock exclusively, and read again"
+		enclosing = "a shared lease cannot be upgraded: make that call acquire the lock exclusively"
 		reentrant = "locks are not reentrant"
 	)
 	exclusive := client.Limit(0)
 	for name, test := range map[string]struct {
-		held, wanted client.Option
-		advice       string
+		held, wanted   client.Option
+		advice, nested string
 	}{
-		"upgrade":   {client.Shared(), exclusive, upgrade},
-		"downgrade": {exclusive, client.Shared(), reentrant},
-		"exclusive": {exclusive, exclusive, reentrant},
-		"semaphore": {client.Limit(1), client.Limit(1), reentrant},
+		"upgrade":   {client.Shared(), exclusive, upgrade, enclosing},
+		"downgrade": {exclusive, client.Shared(), reentrant, reentrant},
+		"exclusive": {exclusive, exclusive, reentrant, reentrant},
+		"semaphore": {client.Limit(1), client.Limit(1), reentrant, reentrant},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
@@ -105,7 +106,7 @@ func TestUpgradeErrorSaysWhatToDo(t *testing.T) {
 				wantMessage(t, err, `^acquire "L": already held by this session, and `+test.advice)
 
 				err = c.WithLock(l.Context(), "L", doNothing, test.wanted)
-				wantMessage(t, err, `^acquire "L": already held by an enclosing call, and `+test.advice)
+				wantMessage(t, err, `^acquire "L": already held by an enclosing call, and `+test.nested)
 			})
 		})
 	}

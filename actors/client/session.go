@@ -107,8 +107,9 @@ func (s *Session) Done() <-chan struct{} { return s.ctx.Done() }
 // Err returns nil until Done is closed, and then [ErrClosed], [ErrSessionNotFound] or [ErrStopped].
 func (s *Session) Err() error { return context.Cause(s.ctx) }
 
-// Waited returns the total time that the session has spent acquiring locks, successfully or not,
-// and pausing in [Session.Transact] as a deadlock victim. A wait counts once it has ended.
+// Waited is for package job. It returns the total time that the session has spent acquiring locks,
+// successfully or not, and pausing in [Session.Transact] as a deadlock victim. A wait counts once
+// it has ended.
 func (s *Session) Waited() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()

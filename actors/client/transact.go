@@ -26,8 +26,8 @@ const manyAborts = 10
 // If fn fails after the session became a deadlock victim, Transact calls fn again, until ctx is
 // done. The session keeps its age, so newer sessions cannot starve it. Nothing is rolled back, so
 // all of fn must be safe to repeat, including any part under a lock that it had already released.
-// In all other cases Transact returns the error of fn, joined with [ErrLeaseLost] if a lease is
-// known to have been lost.
+// The minimum hold of such a lock is cleared. In all other cases Transact returns the error of fn,
+// joined with [ErrLeaseLost] if a lease is known to have been lost.
 //
 // Hundreds of transactions that compete for the same locks abort each other again and again. Run
 // fewer at once, for example by acquiring a semaphore (see [Limit]) first. The client logs a
@@ -106,6 +106,8 @@ func (s *Session) transactOnce(
 		err = joinLoss(err, lost)
 		s.endFunction(g)
 		if retry {
+			// Otherwise the next attempt would wait for the minimum holds of this one.
+			g.clearMinHolds()
 			_ = g.finish(ctx, false) // the loss is known
 			return
 		}

@@ -166,6 +166,33 @@ func TestWorkThatStopsInTimeIsNotReported(t *testing.T) {
 	})
 }
 
+func TestWorkAfterTheReleaseOfItsGroupIsNotReported(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		system, log := newLoggingSystem()
+		task := job.Task{Name: "a", Locks: claims("L"), Func: func(ctx context.Context, g *client.Group) error {
+			err := g.Release(ctx)
+			time.Sleep(time.Minute)
+			return err
+		}}
+		system.Root.Spawn(actor.PropsFromProducer(job.Run(h.Client, task)))
+		time.Sleep(2 * time.Minute)
+		wantEqual(t, "warnings in "+log.String(), count(log, "WARN"), 0)
+	})
+}
+
+func TestRouterThatLeavesASlowRouteeIsReported(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		system, log := newLoggingSystem()
+		slow := on[*actor.Stopping](func(actor.Context) { time.Sleep(time.Minute) })
+		pool := actorTask(router.NewRoundRobinPool(1, actor.WithFunc(slow)))
+		pid := system.Root.Spawn(actor.PropsFromProducer(job.Run(h.Client, pool)))
+		synctest.Wait()
+		go system.Root.Stop(childOf(pid))
+		time.Sleep(2 * time.Minute)
+		wantEqual(t, "matches in "+log.String(), count(log, `WARN msg="a job is still running .*" job=a`), 1)
+	})
+}
+
 func TestActorThatKeepsPanickingWhileStoppingIsReported(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		system, log := newLoggingSystem()

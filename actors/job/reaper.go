@@ -12,6 +12,14 @@ import (
 // pollInterval is the usual pause between two sweeps of a reaper.
 const pollInterval = 100 * time.Millisecond
 
+// sweepPause returns the pause before the next sweep, in a wait that started at began. It doubles
+// from first up to pollInterval. After 100 s it grows again, because each sweep's messages pile up
+// at a blocked actor.
+func sweepPause(began time.Time, first time.Duration) time.Duration {
+	elapsed := time.Since(began)
+	return max(first, min(elapsed, pollInterval), elapsed/1000)
+}
+
 // A reaper stops the descendants of a task's actor that Proto.Actor would leave running:
 //
 //   - the children of an actor that panics while it stops;
@@ -84,12 +92,8 @@ func (r *reaper) parentOf(id string, left map[string]actor.Process) string {
 func (r *reaper) finish() {
 	r.pastStopping.Store(r.root, nil)
 	began := time.Now()
-	pause := time.Millisecond // most actors stop at once
 	for r.sweep() {
-		time.Sleep(pause)
-		// The limit grows after 100 s, because each sweep's messages pile up at a blocked actor.
-		limit := max(pollInterval, time.Since(began)/1000)
-		pause = min(2*pause, limit)
+		time.Sleep(sweepPause(began, time.Millisecond)) // most actors stop at once
 	}
 	// The root is still registered if it panicked while it stopped.
 	r.system.ProcessRegistry.Remove(r.system.NewLocalPID(r.root))

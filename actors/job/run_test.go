@@ -1024,3 +1024,32 @@ func TestJobCannotHideALossByReleasingTheLease(t *testing.T) {
 		})
 	}
 }
+
+func TestVictimDoesNotWaitForItsOwnMinHold(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		older, err := h.Client.NewSession(t.Context(), "older")
+		check(t, err)
+		defer older.Close()
+		_, err = older.Acquire(t.Context(), "B")
+		check(t, err)
+
+		p := h.newParent()
+		cron := client.Lock("cron", client.MinHold(time.Hour), client.NoWait())
+		run := func(ctx context.Context, g *client.Group) error {
+			if err := g.Lease("cron").Release(ctx); err != nil {
+				return err
+			}
+			_, err := g.Acquire(ctx, "B")
+			return err
+		}
+		p.run(job.Task{Name: "a", Locks: append(claims("A"), cron), Func: run})
+		_, err = older.Acquire(t.Context(), "A")
+		check(t, err)
+		check(t, older.Close())
+		check(t, p.result())
+
+		// The attempt that succeeded leaves its minimum hold.
+		p.run(job.Task{Name: "b", Locks: []client.Claim{cron}, Func: run})
+		wantError(t, p.result(), client.ErrLocked)
+	})
+}

@@ -200,9 +200,13 @@ func (w *worker) work(ctx context.Context, g *client.Group) error {
 	ended := make(chan struct{})
 	defer close(ended)
 	disarm := context.AfterFunc(stopping, func() {
+		cause := context.Cause(stopping)
+		if isRelease(cause) {
+			return // the work has released its group, so it keeps no lock
+		}
 		select {
 		case <-time.After(stopGrace):
-			w.logStillRunning(g, context.Cause(stopping))
+			w.logStillRunning(g, cause)
 		case <-ended:
 		}
 	})
@@ -213,6 +217,10 @@ func (w *worker) work(ctx context.Context, g *client.Group) error {
 	}
 	return w.runChild(ctx, g, stopping.Done(), func() { markStopping(errActorStopping) })
 }
+
+// isRelease reports whether cause is that of a group that has been released. No other cause wraps
+// context.Canceled, and a job that is stopped has that error itself.
+func isRelease(cause error) bool { return errors.Is(errors.Unwrap(cause), context.Canceled) }
 
 func (w *worker) logStillRunning(g *client.Group, cause error) {
 	var locks []string
@@ -273,7 +281,6 @@ func (w *worker) awaitChild(c *child, r *reaper, stopping <-chan struct{}) {
 		case <-poll:
 			r.sweep()
 		}
-		// Sweeps are expensive, and a child that is merely slow needs none, so they become rarer.
-		poll = time.After(max(pollInterval, time.Since(began)/10))
+		poll = time.After(sweepPause(began, pollInterval)) // most children need no sweep
 	}
 }
