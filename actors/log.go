@@ -91,7 +91,7 @@ func (l *engineLog) event(e *lease.Event, silence feed.Silence) {
 		for _, w := range e.Detail.Deadlock.Through {
 			edge := fmt.Sprintf("%.100s waits for %.100s on %.100s", w.Waiter.Name, w.Blocker.Name, w.Lock)
 			if w.StuckHolders > 0 {
-				edge += fmt.Sprintf(" (%d of its holders are stuck)", w.StuckHolders)
+				edge += fmt.Sprintf(" (%d of its holders are deadlocked)", w.StuckHolders)
 			}
 			cycle = append(cycle, edge)
 		}

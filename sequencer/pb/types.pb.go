@@ -660,8 +660,8 @@ type Holder struct {
 	Lease   *Lease                 `protobuf:"bytes,2,opt,name=lease,proto3" json:"lease,omitempty"`
 	HeldFor *durationpb.Duration   `protobuf:"bytes,3,opt,name=held_for,json=heldFor,proto3" json:"held_for,omitempty"`
 	// Only in GetLock and GetWaitChain, for a holder of a semaphore: it is itself waiting for this
-	// lock's queue to move, through other sessions. That is no deadlock, because the queue depends on
-	// the other holders (N11).
+	// lock's queue to move, through other sessions. That is not a deadlock, because the queue depends
+	// on the other holders (N11).
 	Circular      bool `protobuf:"varint,4,opt,name=circular,proto3" json:"circular,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -121,7 +121,7 @@ func (v *view) lock(name string, limit int) *pb.Lock {
 	return v.describedLock(l, d)
 }
 
-// tracedLock is like describeBlockers, but returns the lock as a response has it.
+// tracedLock is like describeBlockers, but returns a pb.Lock with its circular holders marked.
 func (v *view) tracedLock(l machine.LockInfo, query lockactor.Describe) (*pb.Lock, *lockactor.Description) {
 	d, circular := v.describeBlockers(l, query)
 	out := v.describedLock(l, d)

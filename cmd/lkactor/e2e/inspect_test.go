@@ -131,7 +131,7 @@ func TestCycleThroughASemaphore(t *testing.T) {
 	enqueue(t, writer, "pool", client.Limit(2))
 	enqueue(t, loader, "table")
 
-	const circular = "waits for this queue in turn, so the queue depends on the other holders\n"
+	const circular = "is itself waiting behind this queue, so the queue depends on the other holders\n"
 	for _, name := range []string{"writer", "loader", "pool", "table"} {
 		sh.run("lkactor why "+name, 0, `(?s)^blocked by running@h, which holds pool .*loader@h `+circular)
 	}
@@ -140,7 +140,7 @@ func TestCycleThroughASemaphore(t *testing.T) {
 
 	// Once the running holder joins the cycle, it is a deadlock.
 	_, err := running.Acquire(t.Context(), "table")
-	const stuck = ` \(2 of its holders are stuck\)`
+	const stuck = ` \(2 of its holders are deadlocked\)`
 	if !regexp.MustCompile(`"writer" waits for "running" on "pool"` + stuck).MatchString(fmt.Sprint(err)) {
 		t.Errorf("got error %v, want a deadlock that mentions the other holder", err)
 	}

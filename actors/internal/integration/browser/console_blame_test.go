@@ -89,7 +89,7 @@ func TestConsoleCycleThroughASemaphore(t *testing.T) {
 	for _, session := range []string{"writer", "loader"} {
 		p.visit(sessionPage(session, "h"))
 		p.awaitText(".graph .self", session)
-		p.wantText(".callout", "running on h has held pool", "the queue depends on the other holders")
+		p.wantText(".callout", "running on h has held pool", "another holder can free a slot")
 		p.wantCount(".callout .cause", 1)
 		p.wantText(".graph", "loader CIRCULAR", "running ROOT BLOCKER")
 	}
@@ -102,7 +102,7 @@ func TestConsoleCycleThroughASemaphore(t *testing.T) {
 
 	p.visit("#/problems")
 	p.click("a", "Show the cycle")
-	p.awaitText("main", "other-pool is a semaphore, but 2 of its holders were stuck")
+	p.awaitText("main", "other-pool is a semaphore, but 2 of its holders were deadlocked")
 }
 
 func TestConsoleRevokeRechecksItsTarget(t *testing.T) {

@@ -45,7 +45,7 @@ function cycleCard({ session: victim, cycle }) {
 }
 
 const semaphoreNote = ({ lock, stuckHolders }) =>
-  note([lockLink(lock), ` is a semaphore, but ${number(stuckHolders)} of its holders were stuck.`]);
+  note([lockLink(lock), ` is a semaphore, but ${number(stuckHolders)} of its holders were deadlocked.`]);
 
 // A redacted edge hides its waiter, but the edge before it may name that session.
 function waiterAt(cycle, i) {

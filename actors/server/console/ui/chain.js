@@ -70,8 +70,8 @@ export function rootCallout(app, { links, continuesAt }) {
         h(
           "p",
           {},
-          ["A holder of ", lockLink(semaphore.name), " waits for its queue in turn."],
-          " That is no deadlock: the queue depends on the other holders.",
+          ["A holder of ", lockLink(semaphore.name), " is itself waiting behind that queue."],
+          " This is not a deadlock, because another holder can free a slot.",
         ),
       hasUnlistedHolders &&
         h("p", {}, "A shared lock has too many holders to follow, so there may be other root blockers."),

@@ -84,7 +84,7 @@ func formatEvent(e *pb.Event) string {
 		fmt.Fprintf(&text, "\n    %s waits for %s on %s",
 			cli.SessionLabel(edge.Waiter), cli.SessionLabel(edge.Blocker), escape.Terminal(edge.Lock))
 		if edge.StuckHolders > 0 {
-			fmt.Fprintf(&text, " (%d of its holders are stuck)", edge.StuckHolders)
+			fmt.Fprintf(&text, " (%d of its holders are deadlocked)", edge.StuckHolders)
 		}
 	}
 	return text.String()

@@ -199,7 +199,7 @@ func (t *waitTree) addLock(ctx context.Context, name string, depth int) error {
 
 // addCircular says why the tree ends at a holder that is waiting (N11).
 func (t *waitTree) addCircular(h *pb.Holder, depth int) {
-	t.line(depth, "%s waits for this queue in turn, so the queue depends on the other holders",
+	t.line(depth, "%s is itself waiting behind this queue, so the queue depends on the other holders",
 		cli.SessionLabel(h.Session))
 }
 

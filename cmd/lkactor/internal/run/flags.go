@@ -86,7 +86,7 @@ func (f *lockFlags) complete(cmd *cobra.Command, defaultName string, metadata ma
 	case f.maxQueue == 0 && flags.Changed("max-queue"):
 		return cli.Exitf(cli.ExitUsage, "--max-queue must be at least 1; to fail instead of waiting, use --wait 0s")
 	case f.minHold > 0 && !f.locks.hasExclusive():
-		return cli.Exitf(cli.ExitUsage, "--min-hold applies only to exclusive locks; add a --lock, or remove it")
+		return cli.Exitf(cli.ExitUsage, "--min-hold requires at least one exclusive lock (--lock)")
 	}
 
 	f.metadata = metadata

@@ -31,6 +31,8 @@ func TestLimitsOfFlags(t *testing.T) {
 		"--shared-lock a --min-hold 0s":          "",
 		"--semaphore a=1 --lock b --min-hold 1s": "",
 		"--semaphore a=4294967295":               "",
+		"--semaphore a=2,b=3":                    "--semaphore .* repeat the flag: --semaphore a=2 --semaphore b=3",
+		"--semaphore year=2026,month=3=8":        "",
 		"--lock a --max-queue 0":                 "--max-queue",
 		"--lock a --meta team":                   "--meta",
 		"--lock a --meta =etl":                   "--meta",

@@ -87,7 +87,7 @@ func (m *modeFlags) requests(flags *pflag.FlagSet) (lockRequests, error) {
 		if m.limit > 0 {
 			slots = fmt.Sprint(m.limit)
 		}
-		return nil, m.refuse("--limit", "that is a semaphore", "--semaphore %s="+slots)
+		return nil, m.refuse("--limit", "that are semaphores", "--semaphore %s="+slots)
 	}
 	if flags.Changed("shared") {
 		return nil, m.refuse("--shared", "that the job shares", "--shared-lock %s")
@@ -139,11 +139,22 @@ func (m *modeFlags) refuse(flag, which, format string) error {
 		fmt.Fprintf(&choices, "\n  %s instead of %v", replacement, lockRequest{name: name})
 	}
 	return cli.Exitf(cli.ExitUsage, "%s is not supported, because each lock has its own mode\n"+
-		"Only for a lock %s, write:%s", flag, which, choices.String())
+		"Replace --lock only for the locks %s:%s", flag, which, choices.String())
 }
+
+// semaphoreList matches a value such as "a=2,b=3".
+var semaphoreList = regexp.MustCompile(`^[^=,]+=\d+(,[^=,]+=\d+)+$`)
 
 // parseSemaphore parses NAME=N. It splits at the last "=", because a name may contain others.
 func parseSemaphore(value string) (lockRequest, error) {
+	if semaphoreList.MatchString(value) {
+		var flags []string
+		for item := range strings.SplitSeq(value, ",") {
+			flags = append(flags, "--semaphore "+shellWord(item))
+		}
+		return lockRequest{}, cli.Exitf(cli.ExitUsage, "--semaphore takes one semaphore; repeat the flag: %s",
+			strings.Join(flags, " "))
+	}
 	i := strings.LastIndex(value, "=")
 	limit, err := strconv.ParseUint(value[i+1:], 10, 32)
 	if i < 0 || err != nil || limit == 0 {

@@ -80,8 +80,8 @@ func (f *lockFlags) checkParents(ctx context.Context, c *client.Client) error {
 func nestedError(request lockRequest, heldShared bool) error {
 	advice := "Locks are not reentrant. Run the nested command directly: it is already under the lock."
 	if heldShared && !request.shared {
-		advice = fmt.Sprintf("The parent shares the lock, and a shared lease cannot be upgraded. Release it, "+
-			"acquire the lock exclusively, and read again; or give the parent %v.", request)
+		advice = fmt.Sprintf("The parent shares the lock, and a shared lease cannot be upgraded. "+
+			"Give the parent %v.", request)
 	}
 	return cli.Exitf(cli.ExitUsage, "%q is held by a parent 'lkactor run' or 'lkactor acquire', so waiting for it "+
 		"could deadlock\n%s", request.name, advice)

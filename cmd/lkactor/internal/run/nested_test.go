@@ -30,7 +30,7 @@ func (h *harness) refusingSession(id string, reason pb.Reason) *client.Client {
 func TestConflictWithAParentIsNoticedBeforeAnyWait(t *testing.T) {
 	const (
 		reentrant = "Locks are not reentrant"
-		upgrade   = "Release it, acquire the lock exclusively, and read again; or give the parent --lock z"
+		upgrade   = "cannot be upgraded. Give the parent --lock z"
 	)
 	for _, test := range []struct{ parent, child, advice string }{
 		{"--lock z", "--lock z", reentrant},

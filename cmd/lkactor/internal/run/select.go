@@ -20,7 +20,7 @@ func newSelect() *cobra.Command {
 		Short: "Run a command with the token of one of the job's locks",
 		Long: `Inside a job that holds several locks, run the command with the variables that
 'lkactor run' would set for the named lock alone, such as LKACTOR_TOKEN and
-LKACTOR_SCOPE. --lock also names a shared lock or a semaphore, without its =N.
+LKACTOR_SCOPE. Use --lock NAME for a shared lock or a semaphore too.
 select acquires nothing and does not contact the service.
 
 The exit code is that of the command, or 64 if the job does not have the lock.`,

@@ -149,7 +149,8 @@ func (l *LockState) String() string {
 		}
 		lines = append(lines, line)
 		if c.Circular {
-			lines = append(lines, "    it waits for this queue in turn, so the queue depends on the other holders")
+			lines = append(lines,
+				"    it is itself waiting behind this queue, so the queue depends on the other holders")
 		}
 	}
 	if c := l.MinHold; c != nil {

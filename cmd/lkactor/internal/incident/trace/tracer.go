@@ -234,7 +234,7 @@ func (t *tracer) deadlock(e *Event, d *lease.Deadlock) {
 		e.Locks = append(e.Locks, w.Lock)
 		line := fmt.Sprintf("%s waits for %s, %s", escape.Quoted(w.Waiter.Name), escape.Quoted(w.Lock), blocker)
 		if w.StuckHolders > 0 {
-			line += fmt.Sprintf(" (%d of its holders are stuck)", w.StuckHolders)
+			line += fmt.Sprintf(" (%d of its holders are deadlocked)", w.StuckHolders)
 		}
 		e.Cycle = append(e.Cycle, line)
 	}
