@@ -92,13 +92,14 @@ func start() (n *node, err error) {
 		return nil, err
 	}
 
+	warnings := slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})
 	// Proto.Actor would log an error for every attempt to reach a node that is down.
-	quiet := func(*actor.ActorSystem) *slog.Logger { return slog.New(slog.DiscardHandler) }
+	quiet := func(*actor.ActorSystem) *slog.Logger { return slog.New(jobsOnly{warnings}) }
 	system := actor.NewActorSystem(actor.WithLoggerFactory(quiet))
 	n.engine, err = actors.Start(system, actors.Config{
 		Journal:    n.journal,
 		TokenFloor: actors.AutoTokenFloor,
-		Logger:     slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
+		Logger:     slog.New(warnings),
 	})
 	if err != nil {
 		return nil, errors.Join(err, n.journal.Close())
@@ -138,3 +139,21 @@ func (n *node) run() error {
 	journalErr := n.journal.Close()
 	return errors.Join(standbyErr, clientErr, engineErr, journalErr)
 }
+
+// jobsOnly is a log handler that passes on only the records about a job or a session.
+type jobsOnly struct{ slog.Handler }
+
+func (h jobsOnly) Handle(ctx context.Context, r slog.Record) error {
+	for attr := range r.Attrs {
+		if attr.Key == "job" || attr.Key == "session" {
+			return h.Handler.Handle(ctx, r)
+		}
+	}
+	return nil
+}
+
+func (h jobsOnly) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return jobsOnly{h.Handler.WithAttrs(attrs)}
+}
+
+func (h jobsOnly) WithGroup(name string) slog.Handler { return jobsOnly{h.Handler.WithGroup(name)} }
