@@ -132,6 +132,7 @@ class Session:
         self._keepalives = KeepAliveRecord(ttl, now())
         self._opened = Flag()
         self._open_error: Exception | None = None
+        self._closing = Flag()  # the session has ended, so its calls must stop
         self._closed = Flag()
         self._close_response: Message = {}
         self._close_by = math.inf  # when the application stops waiting for _closed
@@ -519,8 +520,10 @@ class Session:
 
     async def _monitor(self) -> None:
         """Clean up expired leases and finished requests until the session ends (steps 7 and 9)."""
-        while not self._ended:
+        while True:
             with self._mutex:
+                if self._ended:
+                    return
                 changed = self._changed
                 wake_at = min(map(self._inspect, self._requests), default=math.inf)
             wake_at = min(wake_at, self._inspect_blocks())
@@ -662,11 +665,13 @@ class Session:
             self._ended = True
             _stop_leases(self._requests, loss)
             self._notify()
+        self._closing.set()
 
     async def _call(self, wait: Waiter, call: Call, deadline: float) -> Result:
         """Like Transport.call, but only until this session ends."""
         try:
-            return await self._transport.call(wait, call, deadline, self._check)
+            with self._closing.calling(call.finished.set):
+                return await self._transport.call(wait, call, deadline, self._check)
         except errors.SessionEndedError:
             self._end(Loss(Cause.SESSION_ENDED, "the session has ended"))
             raise

@@ -39,16 +39,19 @@ class Transport:
         return Transport, self._settings
 
     async def call(self, wait: Waiter, call: Call, deadline: float, check: Callable[[], None] = lambda: None) -> Result:
-        """Wait until a call succeeds or fails permanently. Stop if check raises."""
+        """Wait until a call succeeds or fails permanently.
+
+        check runs whenever the wait is woken before that, and ends it by raising an exception.
+        """
         call.deadline = deadline
         if call.lane is Lane.WRITES:
             deadline = math.inf  # only the dispatcher knows whether it is safe to give up
         try:
             check()
             post(lambda: self._submit(call))
-            while not call.finished.is_set() and now() < deadline:
+            while not call.done and now() < deadline:
                 await wait(call.finished, deadline)
-                if not call.finished.is_set():
+                if not call.done:
                     check()
         finally:
             call.done = True

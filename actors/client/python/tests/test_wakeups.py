@@ -1,0 +1,91 @@
+"""No wait relies on the periodic checks that exist for suspends and interrupts."""
+
+import pytest
+from harness import Job
+from simulation import about, simulated
+
+import lkactor
+
+# The job has no timers, so a missed wake-up makes it hang. It repeats its scenario, and in each round
+# a thread that reaches one of a few lines lets the other threads run first. Every line has its turn.
+RACES = """
+    import asyncio, faulthandler, sys, threading, time, lkactor
+    from lkactor import _clock, _loop, _native
+
+    HOUR = 3600
+    poll, block, spawn = _native._poll, _clock.Flag.block, _native.spawn
+    _native._poll = lambda sockets, timeout: poll(sockets, timeout and HOUR)
+    _clock.Flag.block = lambda flag, seconds: block(flag, seconds and HOUR)
+    _clock.MAX_WAIT = HOUR
+    time.clock_gettime = lambda _: 0
+    _native.spawn = lambda target, *args: spawn(lambda: (sys.settrace(trace), target(*args)))
+
+    FILES = "_clock.py", "_loop.py", "_session.py", "_transport.py"
+    ROUNDS = 50
+    MAX_PAUSES = 6  # at one line
+    lines, pauses_left = set(), {}
+
+    def trace(frame, event, arg):
+        if not frame.f_code.co_filename.endswith(FILES):
+            return None
+        line = frame.f_code.co_filename, frame.f_lineno
+        lines.add(line)
+        if event == "line" and pauses_left.get(line, 0) > 0:
+            pauses_left[line] -= 1
+            time.sleep(0.002)
+        return trace
+
+    client = lkactor.Client(ttl=HOUR)
+
+    def short_block():
+        with client.lock("a"):
+            time.sleep(0.001)
+
+    def shared_session():
+        def work():
+            with session.lock("b") as lease:
+                entered.set()
+                lease.lost.wait()
+                lease.check()
+
+        entered = threading.Event()
+        with client.session() as session:
+            with session.lock("a"):
+                pass
+            worker = threading.Thread(target=work)
+            worker.start()
+            entered.wait()
+        worker.join()
+
+    def task():
+        async def main():
+            async with client.lock("a"):
+                pass
+
+        asyncio.run(main())
+
+    threading.excepthook = lambda hook: hook.exc_type is lkactor.LeaseLostError or print(hook)
+    threading.settrace(trace)
+    sys.settrace(trace)
+    SCENARIO()
+    reached = sorted(lines.copy())
+    for i in range(ROUNDS):
+        pauses_left = dict.fromkeys(reached[i::ROUNDS], MAX_PAUSES)
+        faulthandler.dump_traceback_later(30, exit=True)
+        SCENARIO()
+    print(len(reached) > 200)
+"""
+
+
+@pytest.mark.parametrize("scenario", ["short_block", "shared_session", "task"])
+def test_no_wake_up_is_missed(server, scenario):
+    with Job(RACES.replace("SCENARIO", scenario)) as job:
+        assert job.finish() == "True\n"
+
+
+def test_end_of_a_session_wakes_its_waiter(sim):
+    sim.busy.add("a")
+    with sim.client().session() as session:
+        sim.after(0.3, lambda: session._end(simulated._lease.CLOSED))
+        pytest.raises(lkactor.SessionEndedError, session.lock("a").__enter__)
+        assert sim.time == about(0.3)
