@@ -5,7 +5,6 @@ on the background thread, the waiter suspends them. Otherwise it blocks, so thos
 suspend, and run() executes them without an event loop.
 """
 
-import os
 import sys
 import threading
 import time
@@ -132,9 +131,7 @@ class _Sleepers:
                 woken.set()
 
 
-_sleepers = _Sleepers()
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_sleepers.__init__)  # type: ignore[misc]
+_sleepers = _native.PerProcess(_Sleepers)
 
 
 # A Waiter waits until a flag is set or a deadline has passed. It may return sooner, so the caller
@@ -149,7 +146,7 @@ async def wait_blocking(flag: Flag, deadline: float) -> None:
         if _native.thread_id() == threading.main_thread().ident:
             flag.block(until(deadline))  # a signal handler must not hold up the other threads
         else:
-            _sleepers.wait(flag, deadline)
+            _sleepers.get().wait(flag, deadline)
         return
     woken = gevent.event.Event()
     loop = gevent.get_hub().loop

@@ -6,13 +6,12 @@ greenlet of the application instead, because their locks must not be shared with
 
 import atexit
 import logging
-import os
 import time
 from collections import deque
 from contextlib import suppress
 from typing import Any
 
-from ._native import gevent, new_lock, spawn
+from ._native import PerProcess, gevent, new_lock, spawn
 
 MAX_PENDING_RECORDS = 10_000  # beyond that, the oldest are dropped
 START_TIMEOUT = 1.0  # how long a writer may take to start before another is tried, in seconds
@@ -21,9 +20,6 @@ EXIT_TIMEOUT = 1.0  # how long the process waits at exit for a blocked handler, 
 logger = logging.getLogger("lkactor")
 logger.addHandler(logging.NullHandler())
 
-_pending: deque[tuple[int, str, BaseException | None]] = deque(maxlen=MAX_PENDING_RECORDS)
-_writing = new_lock()  # held by the thread that empties _pending
-_starting_until = 0.0  # so that a burst of records starts only one writer
 _gevent_loop: Any = None
 
 
@@ -33,56 +29,54 @@ def use_gevent_loop(loop: Any) -> None:
     _gevent_loop = loop
 
 
-def log(level: int, message: str, *args: object, exception: BaseException | None = None) -> None:
-    global _starting_until
-    if level < logger.getEffectiveLevel():  # unlike isEnabledFor, this takes no lock
-        return
-    _pending.append((level, message % args, exception))
-    current = time.monotonic()
-    if _writing.locked() or current < _starting_until:
-        return
-    _starting_until = current + START_TIMEOUT
-    module = gevent()
-    if module:
-        if _gevent_loop:
-            with suppress(ValueError):  # the application has destroyed its hub
-                _gevent_loop.run_callback_threadsafe(module.spawn, _write_in_background)
-        return
-    with suppress(RuntimeError):  # out of threads, or the interpreter is exiting
-        spawn(_write_in_background)
+class _Writer:
+    """The records of one process that have not been handled yet."""
 
+    def __init__(self) -> None:
+        self._pending: deque[tuple[int, str, BaseException | None]] = deque(maxlen=MAX_PENDING_RECORDS)
+        self._writing = new_lock()  # held by the thread that empties _pending
+        self._starting_until = 0.0  # so that a burst of records starts only one thread
 
-def _write_in_background() -> None:
-    global _starting_until
-    _starting_until = 0
-    # A record can arrive just before the lock is released, so check again afterwards.
-    while _pending:
-        if not _writing.acquire(blocking=False):
+    def add(self, level: int, message: str, exception: BaseException | None) -> None:
+        self._pending.append((level, message, exception))
+        current = time.monotonic()
+        if self._writing.locked() or current < self._starting_until:
             return
-        _write_and_unlock()
+        self._starting_until = current + START_TIMEOUT
+        module = gevent()
+        if module:
+            if _gevent_loop:
+                with suppress(ValueError):  # the application has destroyed its hub
+                    _gevent_loop.run_callback_threadsafe(module.spawn, self._write_in_background)
+            return
+        with suppress(RuntimeError):  # out of threads, or the interpreter is exiting
+            spawn(self._write_in_background)
+
+    def flush(self) -> None:
+        if self._writing.acquire(timeout=EXIT_TIMEOUT):
+            self._write_and_unlock()
+
+    def _write_in_background(self) -> None:
+        self._starting_until = 0
+        # A record can arrive just before the lock is released, so check again afterwards.
+        while self._pending:
+            if not self._writing.acquire(blocking=False):
+                return
+            self._write_and_unlock()
+
+    def _write_and_unlock(self) -> None:
+        try:
+            while self._pending:
+                level, message, exception = self._pending.popleft()
+                logger.log(level, "%s", message, exc_info=exception)
+        finally:
+            self._writing.release()
 
 
-@atexit.register
-def _write_at_exit() -> None:
-    if _writing.acquire(timeout=EXIT_TIMEOUT):
-        _write_and_unlock()
+_writer = PerProcess(_Writer)
+atexit.register(lambda: _writer.get().flush())
 
 
-def _write_and_unlock() -> None:
-    try:
-        while _pending:
-            level, message, exception = _pending.popleft()
-            logger.log(level, "%s", message, exc_info=exception)
-    finally:
-        _writing.release()
-
-
-def _reset_after_fork() -> None:
-    global _starting_until, _writing
-    _starting_until = 0
-    _writing = new_lock()
-    _pending.clear()
-
-
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_reset_after_fork)
+def log(level: int, message: str, *args: object, exception: BaseException | None = None) -> None:
+    if level >= logger.getEffectiveLevel():  # unlike isEnabledFor, this takes no lock
+        _writer.get().add(level, message % args, exception)

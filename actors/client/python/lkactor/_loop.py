@@ -2,13 +2,13 @@
 
 It is a small event loop of its own. The application's loop may be blocked, and asyncio on another
 thread would use the sockets and selectors that gevent has replaced. The thread starts on demand,
-and ends when it has nothing to do. Nothing on it may block.
+and ends as soon as it has nothing to do: if a server such as uWSGI forks while another thread holds
+the GIL, the child never gets it. Nothing on the thread may block.
 """
 
 import heapq
 import itertools
 import logging
-import os
 import sys
 import types
 from collections import deque
@@ -88,9 +88,9 @@ class _Loop:
             self.thread = _native.thread_id()
             while True:
                 self._run_callbacks()
-                self._poll(poller)
                 if not self._tasks and not self._ready and self._stop():
                     return
+                self._poll(poller)
 
     def _stop(self) -> bool:
         with self._starting:
@@ -117,7 +117,7 @@ class _Loop:
         try:
             ready = poller.wait({fd: write for fd, (write, _) in self.sockets.items()}, timeout)
         except Exception as e:
-            # Callers rely on this thread even for their timeouts, so it must go on.
+            # All sessions of the process rely on this thread, so it must go on.
             log(logging.ERROR, "waiting for the network failed unexpectedly", exception=e)
             Flag().block(timeout)
             ready = []
@@ -132,23 +132,22 @@ class _Loop:
             self._ready.append(callback)
 
 
-_loop = _Loop()
-_inherited: list[_Loop] = []  # a forked child must not even finalize its parent's tasks
+_loop = _native.PerProcess(_Loop)
 
 
 def post(callback: _Callback) -> None:
     """Call callback on the background thread."""
-    _loop.post(callback)
+    _loop.get().post(callback)
 
 
 def start(function: Callable[..., _Task], *args: object) -> None:
     """Run a coroutine on the background thread. It must wait only with wait_in_background."""
-    post(lambda: _loop.step(function(*args)))
+    post(lambda: _loop.get().step(function(*args)))
 
 
 def in_background() -> bool:
     """Report whether the caller is on the background thread, as any finalizer may be."""
-    return _loop.thread == _native.thread_id()
+    return _loop.get().thread == _native.thread_id()
 
 
 def check_can_call() -> None:
@@ -167,18 +166,8 @@ def wait_in_background(flag: Flag, deadline: float) -> Generator[tuple[Flag, flo
 
 def watch(fd: int, write: bool, ready: Flag) -> None:
     """Set ready once a socket can be read or written. Call unwatch before closing the socket."""
-    _loop.sockets[fd] = (write, ready.set)
+    _loop.get().sockets[fd] = (write, ready.set)
 
 
 def unwatch(fd: int) -> None:
-    _loop.sockets.pop(fd, None)
-
-
-def _reset_after_fork() -> None:
-    global _loop
-    _inherited.append(_loop)
-    _loop = _Loop()
-
-
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_reset_after_fork)
+    _loop.get().sockets.pop(fd, None)

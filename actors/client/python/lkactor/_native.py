@@ -8,12 +8,15 @@ look the originals up on each call, or use the C modules that it leaves alone.
 import _socket
 import _thread
 import math
+import os
 import select
 import socket
 import sys
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any
+from typing import Any, Generic, TypeVar
+
+T = TypeVar("T")
 
 
 def _original(name: str, module: Any = _thread) -> Any:
@@ -52,6 +55,24 @@ def new_lock() -> _thread.LockType:
 def new_mutex() -> Any:
     """Return a reentrant lock. Its holder must not wait for anything, or switch greenlets."""
     return _original("RLock")()
+
+
+class PerProcess(Generic[T]):
+    """A value that each process creates for itself, because a fork copies no threads.
+
+    It does not rely on os.register_at_fork, which servers such as uWSGI bypass. It keeps the values
+    of ancestors, so that a child does not finalize their tasks and sockets.
+    """
+
+    def __init__(self, create: Callable[[], T]) -> None:
+        self._create = create
+        self._values: dict[int, T] = {}
+
+    def get(self) -> T:
+        pid = os.getpid()
+        if pid not in self._values:
+            self._values.setdefault(pid, self._create())  # another thread may have been faster
+        return self._values[pid]
 
 
 class Poller:

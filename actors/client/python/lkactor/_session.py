@@ -131,6 +131,7 @@ class Session:
         self._pid = os.getpid()
         self._keepalives = KeepAliveRecord(ttl, now())
         self._opened = Flag()
+        self._open_failure = ""  # of the latest attempt
         self._open_error: Exception | None = None
         self._closing = Flag()  # the session has ended, so its calls must stop
         self._closed = Flag()
@@ -176,12 +177,20 @@ class Session:
     async def _open(self, wait: Waiter, body: Message) -> None:
         check_can_call()
         self._name = body["name"]
-        start(self._run, body)
-        while not self._opened.is_set():
-            self._check()
-            await wait(self._opened, math.inf)
+        deadline = now() + self._connect_timeout
+        start(self._run, body, deadline)
+        await self._wait_until_opened(wait, deadline)
+        if now() > deadline + MAX_WAIT:  # the process was stalled, and a response may be waiting
+            await self._wait_until_opened(wait, now() + MAX_WAIT)
+        if not self._opened.is_set():
+            raise self._transport.unavailable(self._open_failure)
         if self._open_error:
             raise self._open_error
+
+    async def _wait_until_opened(self, wait: Waiter, deadline: float) -> None:
+        while not self._opened.is_set() and now() < deadline:
+            self._check()
+            await wait(self._opened, deadline)
 
     @scope
     async def _hold(self, wait: Waiter, options: Options, close: bool = False) -> AsyncIterator[dict[str, Lease]]:
@@ -435,10 +444,10 @@ class Session:
         _starting.add(request)
         return True
 
-    async def _run(self, body: Message) -> None:
+    async def _run(self, body: Message, deadline: float) -> None:
         """Open the session, serve it and close it, on the background thread."""
         try:
-            opened = await self._send_open(body)
+            opened = await self._send_open(body, deadline)
             self.id = opened.response["sessionId"]
         except Exception as e:
             self._open_error = e
@@ -454,15 +463,18 @@ class Session:
             self._close_response = await self._send_close()
         self._closed.set()
 
-    async def _send_open(self, body: Message) -> Result:
+    async def _send_open(self, body: Message, deadline: float) -> Result:
         def check() -> None:
             # An attempt may be under way, so wait for a moment to close the session that it opens.
             if now() >= self._close_by:
                 self._check()
 
-        deadline = now() + self._connect_timeout
+        def failed(error: str) -> None:
+            self._open_failure = error
+
         while True:
-            opened = await self._transport.call(wait_in_background, Call("OpenSession", body), deadline, check)
+            call = Call("OpenSession", body, failed=failed)
+            opened = await self._transport.call(wait_in_background, call, deadline, check)
             # After a stall, the session would expire before its first keepalive.
             if now() - opened.sent <= 0.9 * self._ttl or now() >= deadline:
                 return opened

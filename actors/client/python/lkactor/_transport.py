@@ -1,6 +1,5 @@
 """Calls to one cluster, from any thread or task."""
 
-import math
 import os
 import weakref
 from collections.abc import Callable
@@ -8,7 +7,7 @@ from typing import Any
 
 from . import errors
 from ._clock import Waiter, now
-from ._dispatcher import RANDOM, Call, Dispatcher, Lane, Result
+from ._dispatcher import ATTEMPT_TIMEOUT, RANDOM, Call, Dispatcher, Lane, Result
 from ._http import Endpoint
 from ._loop import post
 from ._wire import Credentials
@@ -45,7 +44,8 @@ class Transport:
         """
         call.deadline = deadline
         if call.lane is Lane.WRITES:
-            deadline = math.inf  # only the dispatcher knows whether it is safe to give up
+            # Only the dispatcher knows whether a write has been sent, so allow for its last attempt.
+            deadline += ATTEMPT_TIMEOUT
         try:
             check()
             post(lambda: self._submit(call))
@@ -53,14 +53,21 @@ class Transport:
                 await wait(call.finished, deadline)
                 if not call.done:
                     check()
+            unresolved = not call.done
         finally:
             call.done = True
         if isinstance(call.result, Exception):
             raise call.result
-        if call.result is None:
-            error = call.error or self._dispatcher.error or "no response"
-            raise errors.UnavailableError(f"cannot reach the lock service at {self._server}: {error}")
-        return call.result
+        if call.result:
+            return call.result
+        if unresolved and call.lane is Lane.WRITES:
+            raise errors.OutcomeUnknownError(f"{call.method} at {self._server}: timed out")
+        raise self.unavailable(call.error)
+
+    def unavailable(self, error: str) -> errors.UnavailableError:
+        """Return the exception for a call that has timed out. error is its last one, if any."""
+        error = error or self._dispatcher.error or "no response"
+        return errors.UnavailableError(f"cannot reach the lock service at {self._server}: {error}")
 
     def fetch(self, poll: Call) -> None:
         """Repeat a poll whose request is known to be decided. Only for the background thread."""

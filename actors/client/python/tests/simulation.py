@@ -101,7 +101,7 @@ class Simulation:
         random = SimpleNamespace(shuffle=len, uniform=lambda low, high: low + self.jitter * (high - low))
         monkeypatch.setattr(simulated._clock, "time", boot_clock)
         monkeypatch.setattr(Flag, "block", lambda flag, seconds: self.run(seconds, flag.is_set))
-        monkeypatch.setattr(simulated._loop, "_loop", self._loop)
+        monkeypatch.setattr(simulated._loop, "_loop", SimpleNamespace(get=lambda: self._loop))
         monkeypatch.setattr(simulated._session, "_started", set())
         monkeypatch.setattr(simulated._session, "_starting", set())
         monkeypatch.setattr(simulated._log, "spawn", lambda write: write())

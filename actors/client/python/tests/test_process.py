@@ -2,15 +2,18 @@
 
 import inspect
 import itertools
+import os
 import signal
 import sys
+import textwrap
 from contextlib import suppress
+from urllib.request import urlopen
 
 import pytest
-from harness import Job, token
+from harness import ROOT, TIMEOUT, Job, Process, background, eventually, listening, token
 
 PRELUDE = """
-        import ctypes, os, signal, sys, lkactor
+        import ctypes, os, signal, sys, threading, lkactor
         signal.signal(signal.SIGINT, signal.default_int_handler)
         lkactor._session.CLEANUP_TIMEOUT = 60
         client = lkactor.Client(ttl=3600)"""
@@ -74,10 +77,17 @@ def test_interrupt_inside_threading_reaches_caller(client):
             break
 
 
-def test_forked_child_does_not_release(server):
+@pytest.mark.parametrize("fork", ["os.fork", "ctypes.PyDLL(None).fork"], ids=["with hooks", "without hooks"])
+def test_forked_child_does_not_release(server, fork):
     code = f"""{PRELUDE}
+        sys.setswitchinterval(60)
+        parked, forked = threading.Event(), threading.Event()
         with client.session() as session, session.lock("a") as lease:
-            if os.fork():
+            # Without hooks, the GIL survives a fork only if no other thread is waiting for it.
+            lkactor._loop.post(lambda: (parked.set(), forked.wait()))
+            parked.wait()
+            if {fork}():
+                forked.set()
                 for _ in range(50):  # the child must not use the same connections
                     assert client.read("a", "k") is None
                 print(os.wait()[1])
@@ -113,6 +123,43 @@ def test_forked_child_does_not_renew(client):
     with Job.holding(code) as job:
         assert token(client, "a") > 1
         assert job.finish() == "alive\n"
+
+
+@pytest.mark.parametrize("flags", ["--master --enable-threads", "--master", ""])
+def test_uwsgi_with_a_client_from_before_the_fork(server, ports, tmp_path, flags):
+    code = f"""{PRELUDE}
+        with client.lock("migrations"):
+            pass
+        while len(os.listdir("/proc/self/task")) > 1:  # as the rest of the start would
+            threading.Event().wait(0.01)
+
+        def application(environ, start_response):
+            with client.lock("a") as lease:
+                start_response("200 OK", [])
+            return [str(lease.token).encode()]
+    """
+    app = tmp_path / "app.py"
+    app.write_text(textwrap.dedent(code))
+    address = f"127.0.0.1:{next(ports)}"
+    command = f"uwsgi_python3 {flags} --processes 2 --http-socket {address} --pythonpath {ROOT} --wsgi-file {app}"
+    with Process(command.split(), env=os.environ | {"PATH": "/usr/bin"}, start_new_session=True) as uwsgi:
+        try:
+            eventually(lambda: listening(address))
+            requests = [background(lambda: urlopen(f"http://{address}", timeout=TIMEOUT).read()) for _ in range(4)]
+            assert len({request.result(TIMEOUT) for request in requests}) == 4
+        finally:
+            os.killpg(uwsgi.pid, signal.SIGKILL)
+
+
+def test_background_thread_ends_without_lingering(server):
+    code = f"""{PRELUDE}
+        lkactor._loop.MAX_WAIT = 3600
+        client.read("a", "k")
+        while len(os.listdir("/proc/self/task")) > 1:
+            threading.Event().wait(0.01)
+    """
+    with Job(code) as job:
+        assert job.finish() == ""
 
 
 def test_exit_inside_block_neither_hangs_nor_releases(server):

@@ -113,7 +113,7 @@ def test_forked_child_logs_only_its_own_records():
         logging.getLogger("lkactor").warning("silent by default")
         logging.basicConfig(format="%(message)s")
         lkactor._log.EXIT_TIMEOUT = 0.1
-        lkactor._log._writing.acquire()  # as if a handler were running
+        lkactor._log._writer.get()._writing.acquire()  # as if a handler were running
         lkactor._log.log(logging.WARNING, "parent")
         if os.fork():
             os.wait()  # and then exits, although the handler never returns

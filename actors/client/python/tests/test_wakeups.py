@@ -1,8 +1,8 @@
-"""No wait relies on the periodic checks that exist for suspends and interrupts."""
+"""No wait needs the periodic checks for suspends and interrupts, and none is endless."""
 
 import pytest
 from harness import Job
-from simulation import about, simulated
+from simulation import NEVER, about, simulated
 
 import lkactor
 
@@ -67,11 +67,11 @@ RACES = """
     threading.excepthook = lambda hook: hook.exc_type is lkactor.LeaseLostError or print(hook)
     threading.settrace(trace)
     sys.settrace(trace)
+    faulthandler.dump_traceback_later(60, exit=True)
     SCENARIO()
     reached = sorted(lines.copy())
     for i in range(ROUNDS):
         pauses_left = dict.fromkeys(reached[i::ROUNDS], MAX_PAUSES)
-        faulthandler.dump_traceback_later(30, exit=True)
         SCENARIO()
     print(len(reached) > 200)
 """
@@ -89,3 +89,25 @@ def test_end_of_a_session_wakes_its_waiter(sim):
         sim.after(0.3, lambda: session._end(simulated._lease.CLOSED))
         pytest.raises(lkactor.SessionEndedError, session.lock("a").__enter__)
         assert sim.time == about(0.3)
+
+
+@pytest.mark.parametrize(
+    "call, error, seconds",
+    [
+        (lambda client, _: client.lock("a", timeout=1).__enter__(), lkactor.UnavailableError, 2),
+        (lambda client, _: client.session().__enter__(), lkactor.UnavailableError, 2),
+        (lambda client, _: client.read("a", "k"), lkactor.UnavailableError, 2),
+        (lambda client, _: client.write("a", "k", "v", 1), lkactor.OutcomeUnknownError, 2 + 10),
+        (lambda _, session: session.lock("a", timeout=1).__enter__(), lkactor.UnavailableError, 2 + 3),
+    ],
+)
+def test_call_times_out_without_the_background_thread(sim, monkeypatch, call, error, seconds):
+    def sleep(flag, seconds):
+        sim.wait({}, seconds)
+
+    client = sim.client(connect_timeout=2)
+    with client.session() as session, monkeypatch.context() as stuck:
+        sim._limit = NEVER
+        stuck.setattr(simulated._clock.Flag, "block", sleep)
+        pytest.raises(error, call, client, session)
+        assert sim.time == about(seconds)
