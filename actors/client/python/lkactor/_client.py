@@ -27,8 +27,8 @@ class Client:
     """A client of one server or cluster. It connects on demand and needs no closing.
 
     Threads, tasks, greenlets and forked children can share a client, and it can be pickled. It uses
-    TLS if ca or cert is set, or if an address is not on loopback. Unusable addresses and files
-    raise ValueError or OSError.
+    TLS if ca or cert is set, or if an address is not on loopback. HTTPS_PROXY and NO_PROXY apply.
+    Unusable addresses and files raise ValueError or OSError.
 
     Args:
         server: Comma-separated host:port list (LKACTOR_SERVER, default 127.0.0.1:7411).

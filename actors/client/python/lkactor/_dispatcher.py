@@ -179,7 +179,8 @@ class Dispatcher:
 
     def __init__(self, endpoints: list[Endpoint], credentials: Credentials, ttl: float) -> None:
         self.pid = os.getpid()
-        self.error = ""  # of the latest attempt, if it failed
+        self.fastest = math.inf  # the shortest response time so far, not counting any dial
+        self._error = ""  # of the latest attempt, if it failed
         self._endpoints = endpoints.copy()
         RANDOM.shuffle(self._endpoints)  # so that a fleet spreads over the members
         self._current = self._endpoints[0]
@@ -222,8 +223,15 @@ class Dispatcher:
             poll.not_before = 0
             self.submit(poll)
 
+    def problem(self) -> str:
+        """Say why calls are getting no response. Any thread may call this."""
+        problems = [attempt.connection.dns_problem() for attempt in self._attempts.copy()]
+        return next(filter(None, [*problems, self._error]), "no response")
+
     async def _run(self) -> None:
         try:
+            for endpoint in self._endpoints:
+                endpoint.first_hop.prefetch()
             while True:
                 self._changed = Flag()
                 self._wake_at = math.inf
@@ -334,8 +342,8 @@ class Dispatcher:
         """Return an idle connection, or else make room for a new one."""
         # Whatever has silenced a connection may have silenced the idle ones too.
         silent = [a.sent for a in self._attempts if a.endpoint is endpoint and self._is_overdue(a)]
-        since = max(silent, default=0) if lane is Lane.PROBES else 0
-        # Keepalives and releases must not have to dial, which needs DNS and a free descriptor.
+        since = max(silent, default=0) if lane in (Lane.PROBES, Lane.KEEPALIVES) else 0
+        # Keepalives and releases should not have to dial, which takes time and a free descriptor.
         reserved = [connection for connection in self._idle if connection.endpoint is self._current][-1:]
         for connection in self._idle[::-1]:
             if lane is Lane.POLLS and connection in reserved:
@@ -478,7 +486,7 @@ class Dispatcher:
 
     def _abort(self, attempt: _Attempt) -> None:
         attempt.connection.close()
-        self._end(attempt, Failure("OUTCOME_UNKNOWN", "timed out"))
+        self._end(attempt, Failure("OUTCOME_UNKNOWN", attempt.connection.dns_problem() or "timed out"))
 
     def _end(self, attempt: _Attempt, failure: Failure | None) -> None:
         """Finish an attempt. failure applies to the calls that have no outcome yet."""
@@ -497,8 +505,8 @@ class Dispatcher:
 
         failure = attempt.failure
         if failure:
-            self.error = _describe(attempt.lane.name.lower(), attempt, failure)
-            log(logging.DEBUG, "%s", self.error)
+            self._error = _describe(attempt.lane.name.lower(), attempt, failure)
+            log(logging.DEBUG, "%s", self._error)
         if failure and not attempt.works:
             self._failed(attempt, failure)
         elif attempt.works and not attempt.responded:
@@ -585,8 +593,9 @@ class Dispatcher:
 
     def _succeeded(self, attempt: _Attempt) -> None:
         """Learn that a member works, which ends a search."""
-        self.error = ""
+        self._error = ""
         self._rejections.clear()
+        self.fastest = min(self.fastest, now() - attempt.connection.posted)
         self._latency = max(now() - attempt.sent, (self._latency or 0) / 2)
         relevant = attempt.lane is Lane.PROBES or attempt.endpoint is self._current
         if not self._searching or not relevant:

@@ -1,24 +1,18 @@
 """HTTP/1.1 connections for the background thread. http.client can only block."""
 
-import _socket
-import ipaddress
 import math
-import os
 import re
 import ssl
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, TypeVar
 
-from ._clock import Flag, now
-from ._loop import unwatch, wait_in_background, watch
-from ._native import spawn
+from ._clock import now
+from ._proxy import Proxy, proxy_for
+from ._resolve import Host
+from ._stream import TCP, TLS, Stream
 
-T = TypeVar("T")
-
-RECEIVE_BYTES = 256 << 10
 MAX_HEAD_BYTES = 64 << 10  # of a response's status line and headers
-NEXT_ADDRESS_AFTER = 2.0  # how long to try an address if the host has another one
+USER_AGENT = "lkactor-python"  # web application firewalls commonly reject a request without one
 
 
 class ProtocolError(OSError):
@@ -33,110 +27,83 @@ class Endpoint:
         match = re.fullmatch(r"(\[[^]\s]+\]|[^:/\s]+):(\d+)", address)
         if not match or int(match[2]) > 65535:
             raise ValueError(f"server address {address!r} must have the form host:port")
-        self.host = match[1].strip("[]")
-        self.port = int(match[2])
-        try:
-            self.loopback = ipaddress.ip_address(self.host).is_loopback
-            self._numeric = True
-        except ValueError:
-            self.loopback = self.host == "localhost"
-            self._numeric = False
-        self._lookup: _Lookup | None = None
-
-    def resolve(self) -> "_Lookup":
-        """Start a lookup of the host, or join the one in progress."""
-        lookup = self._lookup
-        if lookup and lookup.pid == os.getpid() and not lookup.done.is_set():
-            return lookup
-        lookup = _Lookup()
-        if self._numeric:
-            lookup.run(self.host, self.port)
-        else:
-            try:
-                spawn(lookup.run, self.host, self.port)  # the resolver blocks
-            except RuntimeError as e:
-                raise OSError(f"looking up {self.host}: {e}") from e
-        self._lookup = lookup
-        return lookup
-
-
-class _Lookup:
-    def __init__(self) -> None:
-        self.pid = os.getpid()
-        self.done = Flag()
-        self.addresses: list[Any] = []
-        self.error = "the host has no address"
-
-    def run(self, host: str, port: int) -> None:
-        try:
-            self.addresses = _socket.getaddrinfo(host, port, 0, _socket.SOCK_STREAM)
-        except (OSError, UnicodeError) as e:
-            self.error = str(e)
-        finally:
-            self.done.set()
+        self.host = Host(match[1].strip("[]"), int(match[2]))
+        self.proxy = proxy_for(self.host)
+        self.first_hop = self.proxy.host if self.proxy else self.host
 
 
 class Connection:
-    """A connection that is dialed on first use. It has no timeouts; closing it ends any operation.
-
-    It does TLS in memory, because gevent replaces the classes on which ssl.SSLSocket depends.
-    """
+    """A connection that is dialed on first use. It has no timeouts; closing it ends any operation."""
 
     def __init__(self, endpoint: Endpoint) -> None:
         self.endpoint = endpoint
         self.closed = False
+        self.posted = 0.0  # when the last request began, after any dial
         self.used = 0.0  # when the last response ended
         self.failing_since = math.inf  # of the current series of error responses
-        self._socket: _socket.socket | None = None
-        self._ready = Flag()
-        self._tls: ssl.SSLObject | None = None
-        self._incoming = ssl.MemoryBIO()
-        self._outgoing = ssl.MemoryBIO()
+        self._tcp = TCP(endpoint.first_hop)
+        self._stream: Stream = self._tcp
+        self._dialed = False
         self._buffer = bytearray()
-
-    def __del__(self) -> None:
-        if self._socket:
-            self._socket.close()
 
     def close(self) -> None:
         self.closed = True
-        self._disconnect()
-        self._ready.set()
+        self._tcp.close()
 
     def is_usable(self) -> bool:
         """Report whether an idle connection is still open at the other end."""
-        try:
-            if self._socket:
-                self._socket.recv(1)
-        except OSError as e:
-            return isinstance(e, BlockingIOError)
-        return False
+        return self._tcp.is_usable()
+
+    def dns_problem(self) -> str:
+        return self._tcp.dns_problem()
 
     async def dial(self, tls: ssl.SSLContext | None) -> None:
-        """Connect to the first address that accepts, unless the connection is open."""
-        if self._socket:
+        """Connect to the endpoint, unless the connection is open."""
+        if self._dialed:
             return
-        lookup = self.endpoint.resolve()
-        while not lookup.done.is_set() and not self.closed:
-            await wait_in_background(lookup.done, math.inf)
-        if not lookup.addresses:
-            raise OSError(lookup.error)
-        for address in lookup.addresses[:-1]:
-            with suppress(OSError):
-                await self._connect(address, now() + NEXT_ADDRESS_AFTER)
-                break
-        else:
-            await self._connect(lookup.addresses[-1], math.inf)
+        proxy = self.endpoint.proxy
+        try:
+            await self._tcp.dial()
+            if proxy:
+                await self._open_tunnel(proxy, tls)
+        except OSError as e:
+            if proxy:
+                raise OSError(f"proxy {proxy.address}: {e}") from e
+            raise
         if tls:
-            self._tls = tls.wrap_bio(self._incoming, self._outgoing, server_hostname=self.endpoint.host)
-            await self._run_tls(self._tls.do_handshake)
+            await self._start_tls(tls, self.endpoint.host)
+        self._dialed = True
+
+    async def _open_tunnel(self, proxy: Proxy, tls: ssl.SSLContext | None) -> None:
+        if proxy.scheme.startswith("socks"):
+            await proxy.open_socks_tunnel(self.endpoint.host, self._stream.send, self._read)
+            return
+        if proxy.scheme == "https":
+            assert tls  # only loopback addresses go without TLS, and they have no proxy
+            await self._start_tls(tls, proxy.host)
+        status, _ = await self._request(f"CONNECT {self.endpoint.address}", proxy.headers(), b"")
+        if status == 407:
+            raise OSError("HTTP 407; check the user and password in HTTPS_PROXY")
+        if status != 200:
+            raise OSError(f"HTTP {status} for CONNECT")
+
+    async def _start_tls(self, context: ssl.SSLContext, host: Host) -> None:
+        tls = TLS(self._stream, context, host.name)
+        await tls.handshake()
+        self._stream = tls
 
     async def post(self, path: str, headers: dict[str, str], body: bytes) -> tuple[int, dict[str, str]]:
         """Send a request. Return the response's status, and its headers by lowercase name."""
-        headers = headers | {"Host": self.endpoint.address, "Content-Length": str(len(body))}
-        lines = [f"POST {path} HTTP/1.1", *(f"{name}: {value}" for name, value in headers.items()), "", ""]
+        self.posted = now()
+        # Without Accept-Encoding, a proxy would be free to compress the response.
+        headers = headers | {"Accept-Encoding": "identity", "Content-Length": str(len(body))}
+        return await self._request(f"POST {path}", headers, body)
+
+    async def _request(self, action: str, headers: dict[str, str], body: bytes) -> tuple[int, dict[str, str]]:
+        headers = {"Host": self.endpoint.address, "User-Agent": USER_AGENT} | headers
+        lines = [f"{action} HTTP/1.1", *(f"{name}: {value}" for name, value in headers.items()), "", ""]
         with suppress(ConnectionError, ssl.SSLError):  # a TLS alert may say why the server hung up
-            await self._write("\r\n".join(lines).encode() + body)
+            await self._stream.send("\r\n".join(lines).encode() + body)
         while True:
             status, fields = _parse_head(await self._read_until(b"\r\n\r\n"))
             if status >= 200:
@@ -167,6 +134,11 @@ class Connection:
         while await self._read_until(b"\r\n"):
             continue  # a trailer
 
+    async def _read(self, size: int) -> bytes:
+        data = bytearray()
+        await self._read_exactly(size, data.extend)
+        return bytes(data)
+
     async def _read_exactly(self, size: int, consume: Callable[[bytes], object]) -> None:
         while size:
             if not self._buffer:
@@ -192,89 +164,9 @@ class Connection:
 
     async def _fill(self) -> bool:
         """Add to the buffer. Return False at the end of the stream."""
-        tls = self._tls
-        if tls:
-            data = await self._run_tls(lambda: tls.read(RECEIVE_BYTES))
-        else:
-            data = await self._receive()
+        data = await self._stream.receive()
         self._buffer += data
         return bool(data)
-
-    async def _write(self, data: bytes) -> None:
-        tls = self._tls
-        if tls:
-            await self._run_tls(lambda: tls.write(data))
-        else:
-            await self._send(data)
-
-    async def _run_tls(self, operation: Callable[[], T]) -> T:
-        """Repeat operation, and exchange TLS records with the server, until it completes."""
-        while True:
-            try:
-                result = operation()
-            except ssl.SSLWantReadError:
-                await self._send(self._outgoing.read())
-                data = await self._receive()
-                if data:
-                    self._incoming.write(data)
-                else:
-                    self._incoming.write_eof()
-                continue
-            except ssl.SSLError:
-                with suppress(OSError):
-                    await self._send(self._outgoing.read())  # an alert that tells the server why
-                raise
-            await self._send(self._outgoing.read())
-            return result
-
-    async def _connect(self, address: Any, deadline: float) -> None:
-        self._disconnect()
-        if self.closed:
-            raise ConnectionAbortedError
-        family, kind, protocol, _, target = address
-        sock = _socket.socket(family, kind, protocol)
-        self._socket = sock
-        sock.setblocking(False)
-        sock.setsockopt(_socket.IPPROTO_TCP, _socket.TCP_NODELAY, 1)
-        with suppress(BlockingIOError):
-            sock.connect(target)
-        await self._wait(write=True, deadline=deadline)
-        code = sock.getsockopt(_socket.SOL_SOCKET, _socket.SO_ERROR)
-        if code:
-            raise OSError(code, os.strerror(code))
-
-    async def _send(self, data: bytes) -> None:
-        rest = memoryview(data)
-        while rest:
-            try:
-                rest = rest[self._open_socket().send(rest) :]
-            except BlockingIOError:
-                await self._wait(write=True)
-
-    async def _receive(self) -> bytes:
-        while True:
-            await self._wait(write=False)  # first, so that a long response lets other tasks run
-            with suppress(BlockingIOError):
-                return self._open_socket().recv(RECEIVE_BYTES)
-
-    async def _wait(self, write: bool, deadline: float = math.inf) -> None:
-        self._ready = Flag()
-        watch(self._open_socket().fileno(), write, self._ready)
-        while not self._ready.is_set():
-            if now() >= deadline:
-                raise TimeoutError("timed out")
-            await wait_in_background(self._ready, deadline)
-
-    def _open_socket(self) -> _socket.socket:
-        if self._socket is None:
-            raise ConnectionAbortedError
-        return self._socket
-
-    def _disconnect(self) -> None:
-        if self._socket:
-            unwatch(self._socket.fileno())
-            self._socket.close()
-            self._socket = None
 
 
 def _parse_head(head: str) -> tuple[int, dict[str, str]]:

@@ -453,6 +453,7 @@ class Session:
             self._open_error = e
             self._opened.set()
             return
+        self._transport.check_ttl()
         self._keepalives = KeepAliveRecord(self._ttl, opened.sent)
         start(self._keep_alive, opened.sent)
         self._opened.set()

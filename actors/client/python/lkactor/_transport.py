@@ -1,5 +1,7 @@
 """Calls to one cluster, from any thread or task."""
 
+import logging
+import math
 import os
 import weakref
 from collections.abc import Callable
@@ -9,8 +11,14 @@ from . import errors
 from ._clock import Waiter, now
 from ._dispatcher import ATTEMPT_TIMEOUT, RANDOM, Call, Dispatcher, Lane, Result
 from ._http import Endpoint
+from ._log import log
 from ._loop import post
 from ._wire import Credentials
+
+DISTANT = 0.1  # the least latency at which the client checks its TTL
+# A TTL that survives a failover allows for this many seconds, and for this many round trips.
+SAFE_TTL_NEARBY = 9
+SAFE_TTL_ROUND_TRIPS = 12
 
 # A forked child must not finalize its parent's sockets. A daemon closes all descriptors, and may
 # have reused their numbers.
@@ -28,9 +36,10 @@ class Transport:
         self._server = server
         self._ttl = ttl
         self._endpoints = [Endpoint(address) for address in server.split(",")]
-        remote = not all(endpoint.loopback for endpoint in self._endpoints)
+        remote = not all(endpoint.host.is_loopback() for endpoint in self._endpoints)
         self._credentials = Credentials(ca, cert, key, api_key_file, remote)
         self._dispatcher = self._new_dispatcher()
+        self._warned = False
         self.phase = RANDOM.random()  # of keepalives, so that a fleet's are spread over time
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -66,8 +75,22 @@ class Transport:
 
     def unavailable(self, error: str) -> errors.UnavailableError:
         """Return the exception for a call that has timed out. error is its last one, if any."""
-        error = error or self._dispatcher.error or "no response"
+        error = error or self._dispatcher.problem()
         return errors.UnavailableError(f"cannot reach the lock service at {self._server}: {error}")
+
+    def check_ttl(self) -> None:
+        """Warn once if the TTL is too short for the latency. Only for the background thread."""
+        latency = self._dispatcher.fastest
+        if self._warned or not DISTANT <= latency < math.inf:
+            return
+        safe_ttl = round(SAFE_TTL_NEARBY + SAFE_TTL_ROUND_TRIPS * latency)
+        if self._ttl < safe_ttl:
+            self._warned = True
+            text = (
+                "the TTL is too short for the latency of the lock service, so a failover can stop this job "
+                "(ttl %g s, latency %d ms, safe TTL %d s)"
+            )
+            log(logging.WARNING, text, self._ttl, round(1000 * latency), safe_ttl)
 
     def fetch(self, poll: Call) -> None:
         """Repeat a poll whose request is known to be decided. Only for the background thread."""

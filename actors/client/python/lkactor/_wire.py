@@ -24,6 +24,8 @@ CERTIFICATE_ALERTS = {
     "TLSV1_ALERT_UNKNOWN_CA",
     "TLSV13_ALERT_CERTIFICATE_REQUIRED",
 }
+# The HTTP errors after which a proxy has not passed the request on.
+PROXY_ERRORS = {400: "INVALID_ARGUMENT", 413: "INVALID_ARGUMENT", 429: "NOT_LOGGED"}
 
 # The shapes of responses. A shape is a type, a pattern for a string, a list with the shape of its
 # entries, or a dict with the shapes of its fields. A field whose name ends in "?" may be missing.
@@ -136,7 +138,7 @@ async def exchange(
     """
     unary = len(requests) == 1 and not parks and requests[0][0] in SHAPES
     method, data = requests[0] if unary else ("Batch", _encode_batch(requests))
-    headers = credentials.headers | {"Content-Type": "application/json"}
+    headers = credentials.headers | {"Content-Type": "application/json", "Connect-Protocol-Version": "1"}
     if not parks:
         headers["Lkactor-Immediate"] = "1"
     pending = bytearray()
@@ -232,7 +234,7 @@ def _decode_error(error: Message) -> Failure:
 
 def _decode_failure(status: int, headers: dict[str, str], text: str) -> Failure:
     if "lkactor-reason" not in headers:
-        reason = "INVALID_ARGUMENT" if status in (400, 413) else "OUTCOME_UNKNOWN"
+        reason = PROXY_ERRORS.get(status, "OUTCOME_UNKNOWN")
         return Failure(reason, f"HTTP {status}: {text.strip():.200}")
     with _decode(text) as body:
         transient = any(detail.get("debug", {}).get("transient") for detail in body.get("details", []))

@@ -30,7 +30,7 @@ def ports():
 @pytest.fixture(autouse=True)
 def clean_environment(monkeypatch):
     for name in list(os.environ):
-        if name.startswith("LKACTOR_"):
+        if name.startswith("LKACTOR_") or name.upper().endswith("_PROXY"):
             monkeypatch.delenv(name)
 
 
@@ -121,7 +121,7 @@ def secure(ports, tmp_path, monkeypatch):
     script = """
         for name in server job stranger; do
             openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=$name \
-                -addext subjectAltName=IP:127.0.0.1 -keyout $name.key -out $name.pem
+                -addext subjectAltName=IP:127.0.0.1,DNS:locks.invalid -keyout $name.key -out $name.pem
         done
         printf 'users:\n  job:\n    certificate: job\n    roles: {a: user}\n' >auth.yaml
         lkactor key create etl --auth-file auth.yaml --role user:a >api.key

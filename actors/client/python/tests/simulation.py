@@ -76,6 +76,9 @@ class Simulation:
         down: The members that refuse connections.
         busy: The locks for which requests are queued.
         leases: What the responses list, by session and lock.
+        dns: The result of each lookup: a Late with an IP address or an exception.
+        ip: Where the members are. Dials of any other address get no response.
+        dial_time: How long it takes to connect.
         jitter: Where in its range each random number is, from 0 to 1.
     """
 
@@ -85,6 +88,10 @@ class Simulation:
         self.down = set()
         self.busy = set()
         self.leases = defaultdict(dict)
+        self.dns = Late(0, "10.0.0.1")
+        self.ip = "10.0.0.1"
+        self.dial_time = 0
+        self.lookups = []  # the members, in order
         self.jitter = 0
         self.time = 0.0
         self.posts = []
@@ -92,6 +99,7 @@ class Simulation:
         self.changed = Flag()
         self.latest = {}  # the latest Acquire of each session
         self._ttls = {}
+        self._resolver = SimpleNamespace(SOCK_STREAM=None)
         self._turns = 0
         self._limit = NEVER
         self._loop = simulated._loop._Loop()
@@ -105,6 +113,8 @@ class Simulation:
         monkeypatch.setattr(simulated._session, "_started", set())
         monkeypatch.setattr(simulated._session, "_starting", set())
         monkeypatch.setattr(simulated._log, "spawn", lambda write: write())
+        monkeypatch.setattr(simulated._resolve, "spawn", self._look_up)
+        monkeypatch.setattr(simulated._resolve, "_socket", self._resolver)
         monkeypatch.setattr(simulated._dispatcher, "RANDOM", random)
         monkeypatch.setattr(simulated._dispatcher, "Connection", lambda endpoint: Connection(endpoint, self))
 
@@ -144,6 +154,23 @@ class Simulation:
             pytest.fail("the client spins or hangs")  # the loop would catch an AssertionError
         self.time = min(self.time + timeout + 1e-9, self._limit)
         return []
+
+    def _look_up(self, run, lookup):
+        def getaddrinfo(name, port, *_):
+            if isinstance(dns.response, Exception):
+                raise dns.response
+            return [dns.response]
+
+        def finish():
+            self._resolver.getaddrinfo = getaddrinfo
+            run(lookup)
+
+        dns = self.dns
+        self.lookups.append(chr(run.__self__.port))
+        if dns.seconds:
+            self.after(dns.seconds, finish)
+        else:
+            finish()
 
     def notify(self):
         changed = self.changed
@@ -205,6 +232,22 @@ class Simulation:
         return {}
 
 
+class TCP(simulated._stream.TCP):
+    """Looks its host up as usual, but opens no socket."""
+
+    def __init__(self, host, simulation):
+        super().__init__(host)
+        self.simulation = simulation
+
+    async def _connect(self, address, cancel, deadline):
+        sim = self.simulation
+        await self._wait_for_any([cancel], START + sim.time + (sim.dial_time if address == sim.ip else NEVER))
+        if cancel.is_set() or self._closed.is_set():
+            raise ConnectionAbortedError("closed")
+        if chr(self._host.port) in sim.down:
+            raise ConnectionRefusedError("refused")
+
+
 class Connection:
     """Stands in for an HTTP connection to a member."""
 
@@ -213,23 +256,30 @@ class Connection:
         self.closed = False
         self.used = 0
         self.failing_since = NEVER
-        self.member = chr(endpoint.port)
+        self.silent = False  # the network drops its packets
+        self.tcp = TCP(endpoint.host, simulation)
+        self.dns_problem = self.tcp.dns_problem
+        self.member = chr(endpoint.host.port)
         self.simulation = simulation
         simulation.connections.append(self)
 
     def close(self):
         self.closed = True
+        self.tcp.close()
         self.simulation.notify()
 
     def is_usable(self):
         return self.member not in self.simulation.down
 
     async def dial(self, tls):
-        if not self.is_usable():
-            raise ConnectionRefusedError("refused")
+        if not self.tcp._connected:
+            await self.tcp.dial()
 
     async def post(self, path, headers, data):
         sim = self.simulation
+        self.posted = START + sim.time
+        if self.silent:
+            await self.sleep(NEVER)
         method = path.split("/")[-1]
         body = json.loads(data)
         self.batch = method == "Batch"

@@ -5,7 +5,7 @@ import pytest
 from harness import TIMEOUT, token
 
 import lkactor
-from lkactor._http import Connection
+from lkactor._stream import TLS
 
 
 @pytest.mark.parametrize("variables", [{"API_KEY_FILE": "api.key"}, {"CERT": "job.pem", "KEY": "job.key"}])
@@ -39,13 +39,13 @@ def test_rejected_certificate_is_reloaded(secure):
 
 
 def test_alert_is_read_after_failed_send(secure, monkeypatch):
-    async def send_late(conn, data, send=Connection._write):
+    async def send_late(conn, data, send=TLS.send):
         closed = select.poll()
-        closed.register(conn._socket, select.POLLRDHUP)
+        closed.register(conn._stream._socket, select.POLLRDHUP)
         closed.poll(TIMEOUT * 1000)
         await send(conn, data)
 
-    monkeypatch.setattr(Connection, "_write", send_late)
+    monkeypatch.setattr(TLS, "send", send_late)
     pytest.raises(lkactor.PermissionDeniedError, token, lkactor.Client(cert="stranger.pem", key="stranger.key"), "a")
 
 

@@ -27,14 +27,15 @@ class Canned(Connection):
         super().__init__(Endpoint("localhost:1"))
         self.pieces = (response[i : i + piece].encode() for i in range(0, len(response), piece))
         self.sent = b""
+        self._stream = self
 
     async def dial(self, tls):
         pass
 
-    async def _send(self, data):
+    async def send(self, data):
         self.sent += data
 
-    async def _receive(self):
+    async def receive(self):
         return next(self.pieces, b"")
 
     def exchange(self, requests=(OPEN,), parks=False):
@@ -101,7 +102,12 @@ def test_broken_response_leaves_the_outcome_unknown(monkeypatch, text, problem):
 
 @pytest.mark.parametrize(
     "status, reason",
-    [(400, "INVALID_ARGUMENT"), (413, "INVALID_ARGUMENT"), *[(s, "OUTCOME_UNKNOWN") for s in (204, 401, 404, 503)]],
+    [
+        (400, "INVALID_ARGUMENT"),
+        (413, "INVALID_ARGUMENT"),
+        (429, "NOT_LOGGED"),
+        *[(status, "OUTCOME_UNKNOWN") for status in (204, 401, 404, 503)],
+    ],
 )
 def test_error_of_a_proxy(status, reason):
     assert Canned(response("x" * 300, status)).exchange() == Failure(reason, f"HTTP {status}: {'x' * 200}")
@@ -153,6 +159,14 @@ def test_only_polls_may_be_parked(parks, path):
     assert (b"\r\nLkactor-Immediate: 1\r\n" in connection.sent) != parks
 
 
+def test_request_has_the_headers_that_firewalls_expect():
+    connection = Canned("")
+    connection.exchange()
+    _, *headers = connection.sent.decode().split("\r\n")
+    assert headers[:2] == ["Host: localhost:1", "User-Agent: lkactor-python"]
+    assert {"Accept-Encoding: identity", "Connect-Protocol-Version: 1"} < set(headers)
+
+
 def test_write_that_never_connected_is_repeated(client, proxy, monkeypatch):
     async def refuse_second(connection, tls, dial=Connection.dial):
         if connection.endpoint.address == proxy.address and next(refusals, False):
@@ -182,22 +196,11 @@ def test_next_address_of_a_host_is_tried(server, ports, monkeypatch, first):
 
     bad = "127.0.0.1", next(ports)
     monkeypatch.setattr(_socket, "getaddrinfo", resolve)
-    monkeypatch.setattr("lkactor._http.NEXT_ADDRESS_AFTER", 0.05)
+    monkeypatch.setattr("lkactor._stream.NEXT_ADDRESS_AFTER", 0.05)
     with socket.create_server(bad, backlog=0) as full, socket.create_connection(bad):
         if first == "refuses":
             full.close()
         assert lkactor.Client(f"localhost:{server.port}").read("a", "k") is None
-
-
-def test_concurrent_lookups_are_shared_but_not_cached(monkeypatch):
-    monkeypatch.setattr("lkactor._http.spawn", lambda *_: None)
-    endpoint = Endpoint("localhost:1")
-    inherited = endpoint.resolve()
-    assert endpoint.resolve() is inherited
-    inherited.pid = 0
-    finished = endpoint.resolve()
-    finished.done.set()
-    assert len({inherited, finished, endpoint.resolve()}) == 3
 
 
 @pytest.mark.parametrize("content", ["", "two words", "é"])

@@ -1,0 +1,105 @@
+"""Name resolution that a connection does not depend on.
+
+Every new connection looks its host up, because a restarted server may have moved. If the lookup
+fails or is slow, the connection uses the last good addresses. A lookup outlives the connection that
+started it, so even attempts with short timeouts connect eventually.
+"""
+
+import _socket
+import ipaddress
+import os
+from typing import Any
+
+from ._clock import Flag, now
+from ._native import spawn
+
+# A resolver usually gives a silent name server 5 s, for each domain of its search list.
+LOOKUP_TIMEOUT = 60.0
+LOOKUP_HEAD_START = 0.25  # before the last good addresses are tried (RFC 8305, section 5)
+
+IP = ipaddress.IPv4Address | ipaddress.IPv6Address
+
+
+class Lookup:
+    """One query. The resolver cannot be interrupted, so a query that times out is abandoned."""
+
+    def __init__(self) -> None:
+        self.started = now()
+        self.pid = os.getpid()
+        self.error = ""
+        self.done = Flag()
+        self.moved = Flag()  # the answer differs from the last good addresses
+
+    def is_recent(self) -> bool:
+        return self.pid == os.getpid() and now() < self.started + LOOKUP_TIMEOUT
+
+
+class Host:
+    """A name or IP address, and a port. Only the background thread may start lookups."""
+
+    def __init__(self, name: str, port: int) -> None:
+        self.name = name
+        self.port = port
+        self.ip = parse_ip(name)
+        self.addresses: list[Any] = []  # the last good ones, as getaddrinfo returns them
+        self._latest: Lookup | None = None
+
+    def is_loopback(self) -> bool:
+        return self.ip.is_loopback if self.ip else self.name == "localhost"
+
+    def prefetch(self) -> None:
+        """Learn the addresses before they are needed, because the DNS may be down by then."""
+        if not self.addresses and not (self._latest and self._latest.is_recent()):
+            self.look_up()
+
+    def look_up(self) -> Lookup:
+        """Start a lookup, or join the one in progress."""
+        latest = self._latest
+        if latest and latest.is_recent() and not latest.done.is_set():
+            return latest
+        lookup = Lookup()
+        self._latest = lookup
+        if self.ip:
+            self._run(lookup)
+            return lookup
+        try:
+            spawn(self._run, lookup)  # the resolver blocks
+        except RuntimeError as e:  # out of threads
+            lookup.error = str(e)
+            lookup.done.set()
+        return lookup
+
+    def patience(self) -> float:
+        """Return for how long after the start of a lookup a connection waits for its answer."""
+        return LOOKUP_HEAD_START if self.addresses else LOOKUP_TIMEOUT
+
+    def problem(self) -> str:
+        """Describe the latest lookup if it has failed or is slow, and otherwise return ""."""
+        latest = self._latest
+        if latest is None:
+            return ""
+        if latest.done.is_set():
+            return f"DNS failed: lookup of {self.name}: {latest.error}" if latest.error else ""
+        took = now() - latest.started
+        if took < LOOKUP_HEAD_START:
+            return ""
+        return f"DNS is slow: no answer for {self.name} after {round(took, 1):g}s"
+
+    def _run(self, lookup: Lookup) -> None:
+        try:
+            answer = _socket.getaddrinfo(self.name, self.port, 0, _socket.SOCK_STREAM)
+            moved = set(answer) != set(self.addresses)
+            self.addresses = answer
+            if moved:
+                lookup.moved.set()
+        except (OSError, ValueError) as e:
+            lookup.error = str(e)
+        finally:
+            lookup.done.set()
+
+
+def parse_ip(text: str) -> IP | None:
+    try:
+        return ipaddress.ip_address(text)
+    except ValueError:
+        return None

@@ -1,0 +1,207 @@
+"""Slow DNS, distance and silent connections, on a fake clock."""
+
+import logging
+
+import pytest
+from simulation import NEVER, Late, Reject, about, simulated
+
+import lkactor
+
+IP = "10.0.0.1"
+NEW_IP = "10.0.0.2"
+NO_DNS = [Late(NEVER), Late(5, IP), Late(0, OSError("no such host")), Late(10, OSError("try again"))]
+
+
+def redial(sim, client):
+    """Make a call on a new connection, and return how long it took."""
+    for connection in sim.connections:
+        connection.is_usable = lambda: False
+    began = sim.time
+    client.read("a", "k")
+    return sim.time - began
+
+
+# DNS
+
+
+def test_all_members_are_looked_up_at_the_first_call(sim):
+    client = sim.client("abc")
+    sim.run(1)
+    assert sim.lookups == []  # the application may be about to fork
+    client.read("a", "k")
+    assert set(sim.lookups) == set("abc")
+
+
+def test_member_without_an_address_is_looked_up_again_every_minute(sim):
+    sim.dns = Late(0, OSError("no such host"))
+    client = sim.client("ab", connect_timeout=0.001)
+    pytest.raises(lkactor.UnavailableError, client.read, "a", "k")
+    sim.dns = Late(0, IP)
+    sim.run(1)
+    sim.lookups.clear()
+    with client.session():
+        sim.run(50)
+        assert sim.lookups == ["a"]
+        sim.run(150)
+        assert sim.lookups == ["a", "b"]
+
+
+@pytest.mark.parametrize("dns", NO_DNS)
+def test_job_survives_a_failover_without_dns(sim, dns):
+    with sim.client("abc").lock("a"):
+        sim.dns = dns
+        sim.down.add("a")
+        sim.run(30)
+    assert sim.route("CloseSession") == "b"
+
+
+@pytest.mark.parametrize("dns, delay", list(zip(NO_DNS, [0.25, 0.25, 0, 0.25])))
+def test_dial_waits_only_briefly_if_it_has_addresses(sim, dns, delay):
+    client = sim.client()
+    client.read("a", "k")
+    sim.dns = dns
+    assert redial(sim, client) == about(delay)
+    assert redial(sim, client) == about(0)  # it joins the lookup, whose head start is over
+
+
+@pytest.mark.parametrize("delay", [0, 0.1, 1])
+def test_fresh_answer_wins(sim, delay):
+    client = sim.client()
+    client.read("a", "k")
+    sim.ip = NEW_IP
+    sim.dns = Late(delay, NEW_IP)
+    assert redial(sim, client) == about(delay)
+
+
+def test_same_answer_does_not_restart_a_dial(sim):
+    client = sim.client()
+    client.read("a", "k")
+    sim.dns = Late(0.5, IP)
+    sim.dial_time = 1
+    assert redial(sim, client) == about(1.25)
+
+
+def test_lookup_outlives_its_dial(sim):
+    sim.dns = Late(25, IP)
+    sim.client().read("a", "k")
+    assert sim.time == about(25)
+    assert sim.lookups == ["a"]
+
+
+def test_lookup_is_replaced_after_a_minute(sim):
+    sim.dns = Late(NEVER)
+    sim.after(1, lambda: setattr(sim, "dns", Late(0, IP)))
+    sim.client(connect_timeout=90).read("a", "k")
+    assert 60 <= sim.time < 62
+
+
+def test_lookup_of_a_parent_process_is_not_joined(sim):
+    sim.dns = Late(NEVER)
+    host = simulated._resolve.Host("localhost", 97)
+    inherited = host.look_up()
+    assert host.look_up() is inherited
+    inherited.pid = 0
+    assert host.look_up() is not inherited
+
+
+@pytest.mark.parametrize("call", [lambda client: client.read("a", "k"), lambda client: client.acquire("a")])
+@pytest.mark.parametrize(
+    "dns, timeout, text",
+    [
+        (Late(NEVER), 5, "DNS is slow: no answer for localhost after 5s"),
+        (Late(NEVER), 15, "DNS is slow: no answer for localhost after 10s"),
+        (Late(0, OSError("no such host")), 5, "DNS failed: lookup of localhost: no such host"),
+    ],
+)
+def test_error_blames_the_dns(sim, call, dns, timeout, text):
+    sim.dns = dns
+    pytest.raises(lkactor.UnavailableError, call, sim.client(connect_timeout=timeout)).match(f": {text}$")
+
+
+def test_error_names_the_dns_and_the_last_known_address(sim):
+    client = sim.client(connect_timeout=2)
+    client.read("a", "k")
+    sim.dns = Late(NEVER)
+    sim.down.add("a")
+    pytest.raises(lkactor.UnavailableError, client.read, "a", "k").match("DNS is slow.*last known address: refused")
+
+
+def test_error_does_not_blame_the_dns_for_a_member_that_is_connected(sim):
+    client = sim.client(connect_timeout=2)
+    client.read("a", "k")
+    sim.dns = Late(NEVER)
+    sim.always["a"] = Late(NEVER)
+    pytest.raises(lkactor.UnavailableError, redial, sim, client).match("no response$")
+
+
+# Distance
+
+
+@pytest.mark.parametrize(
+    "latency, ttl, details",
+    [
+        (0.09, 5, None),
+        (0.101, 9, "ttl 9 s, latency 101 ms, safe TTL 10 s"),
+        (0.3, 13, None),
+        (0.6, 15, "ttl 15 s, latency 600 ms, safe TTL 16 s"),
+    ],
+)
+def test_ttl_that_is_too_short_for_the_latency_is_reported_once(sim, caplog, latency, ttl, details):
+    sim.always["a"] = Late(latency)
+    client = sim.client(ttl=ttl)
+    for _ in range(2):
+        client.acquire("a").release()
+    text = f"the TTL is too short for the latency of the lock service, so a failover can stop this job ({details})"
+    assert caplog.record_tuples == ([("lkactor", logging.WARNING, text)] if details else [])
+
+
+def test_slow_dial_or_response_is_not_taken_for_distance(sim, caplog):
+    sim.dns = Late(1, IP)
+    sim.dial_time = 1
+    sim.script["OpenSession"] = [None, Late(0.5)]
+    client = sim.client(ttl=5)
+    for _ in range(2):
+        client.acquire("a").release()
+    assert caplog.messages == []
+
+
+def far_away(sim, latency):
+    """Delay all members. A dial takes a round trip for TCP, one for TLS, and a lost packet."""
+    sim.always = dict.fromkeys("abc", Late(latency))
+    sim.dial_time = 2 * latency + 1 if latency else 0
+
+
+@pytest.mark.parametrize("jitter", [0, 1])
+@pytest.mark.parametrize("latency", [0, 0.15, 0.3])
+@pytest.mark.parametrize("leader", "abc")
+def test_distant_job_survives_a_silent_leader(sim, leader, latency, jitter):
+    def elect():
+        sim.always |= dict.fromkeys(followers, Late(latency))
+
+    def fail():
+        # A follower holds a request back until there is a leader.
+        sim.always = dict.fromkeys(followers, Late(3 + latency, Reject("OUTCOME_UNKNOWN"))) | {leader: Late(NEVER)}
+        sim.after(3, elect)
+
+    followers = "abc".replace(leader, "")
+    sim.jitter = jitter
+    far_away(sim, latency)
+    with sim.client("abc").lock("a"):
+        sim.after(19.99 - sim.time, fail)  # just before a keepalive
+        sim.run(60)
+
+
+@pytest.mark.parametrize("latency", [0, 0.15, 0.3])
+@pytest.mark.parametrize("connections", [1, 3])
+def test_job_survives_silent_connections_to_the_only_member_that_works(sim, connections, latency):
+    sim.jitter = 1
+    far_away(sim, latency)
+    client = sim.client("abc")
+    with client.lock("a"):
+        for method in ["Read", "Release", "Write"][:connections]:
+            sim.submit(client, method)
+        sim.run(12)
+        sim.always |= dict.fromkeys("bc", Late(NEVER))
+        for connection in sim.connections:
+            connection.silent = True
+        sim.run(60)
