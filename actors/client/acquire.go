@@ -205,7 +205,8 @@ func (s *Session) sendPoll(ctx context.Context, req *pb.AcquireRequest, parked t
 		req = proto.CloneOf(req)
 		req.PollTimeout = durationpb.New(parked)
 	}
-	c := s.client.newCall(s.ctx, &pb.Request{Op: &pb.Request_Acquire{Acquire: req}}, s.retryAfter()+parked)
+	c := s.client.newCall(s.ctx, &pb.Request{Op: &pb.Request_Acquire{Acquire: req}}, s.retryAfter())
+	c.parked = parked
 	s.mu.Lock()
 	s.poll = c
 	s.mu.Unlock()

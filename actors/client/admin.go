@@ -4,24 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"connectrpc.com/connect"
 
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
-)
-
-const (
-	// adminSilence is how long a member may fail to answer a probe during a call to Admin.
-	adminSilence = 10 * time.Second
-	// leaderlessGrace is how long ClusterStatus keeps looking for a member that knows a leader,
-	// after the first response from a member that knows none.
-	leaderlessGrace = 3 * time.Second
-	// clusterIDTimeout is how long ClusterStatus waits for the other endpoints to name their
-	// cluster.
-	clusterIDTimeout = 3 * time.Second
 )
 
 // Admin is for the lkactor command. It calls fn with the AdminService of a member that reaches the
@@ -68,7 +56,7 @@ func (c *Client) callMember(ctx context.Context, fn func(context.Context, *conn)
 	}
 
 	for attempt := 1; ; attempt++ {
-		conn, err := c.network.await(ctx, true)
+		conn, err := c.verifiedConn(ctx)
 		if err != nil {
 			return err
 		}
@@ -83,13 +71,11 @@ func (c *Client) callMember(ctx context.Context, fn func(context.Context, *conn)
 			return err
 		}
 
-		c.network.failed(conn, sent)
-		reason := reasonOf(err)
-		if reason == pb.Reason_REASON_OUTCOME_UNKNOWN || isClientRejected(err) {
+		c.network.report(conn, sent, err)
+		if reasonOf(err) == pb.Reason_REASON_OUTCOME_UNKNOWN || isClientRejected(err) {
 			return err
 		}
-		// Of the remaining errors, only NOT_LOGGED proves that the RPC had no effect (A3).
-		if reason != pb.Reason_REASON_NOT_LOGGED {
+		if !hadNoEffect(err) {
 			return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
 		}
 		if !sleep(ctx, backoff(attempt)) {
@@ -107,8 +93,8 @@ func (c *conn) admin(ctx context.Context, fn func(context.Context, *conn) error)
 	silent := connect.NewError(connect.CodeUnavailable, fmt.Errorf("%s stopped responding", c.url))
 	go func() {
 		for sleep(ctx, maxSilence) {
-			watchdog := time.AfterFunc(adminSilence, func() { cancel(silent) })
-			_ = c.probe(ctx) // any result shows that the member is not frozen
+			watchdog := time.AfterFunc(writeTimeout, func() { cancel(silent) })
+			_, _ = c.roundTrip(ctx, probeRequest) // any result shows that the member is not frozen
 			watchdog.Stop()
 		}
 	}()
@@ -117,64 +103,4 @@ func (c *conn) admin(ctx context.Context, fn func(context.Context, *conn) error)
 		return silent
 	}
 	return err
-}
-
-// ClusterStatus is for the lkactor command. It returns one member's view of the cluster, preferring
-// a member that knows a leader. Unlike [Dial], it succeeds without a quorum. It retries until a
-// member responds or ctx is done. It returns an error if the endpoints that respond belong to
-// different clusters.
-func (cfg Config) ClusterStatus(ctx context.Context) (*pb.ClusterStatus, error) {
-	if err := cfg.validate(); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrInvalidArgument, err)
-	}
-	status, err := bestClusterStatus(ctx, cfg)
-	if err != nil {
-		return nil, err
-	}
-	if err := checkOneCluster(ctx, cfg); err != nil {
-		return nil, err
-	}
-	return status, nil
-}
-
-func bestClusterStatus(ctx context.Context, cfg Config) (*pb.ClusterStatus, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	var (
-		mu        sync.Mutex
-		best      *pb.ClusterStatus
-		rejection error
-	)
-	probe := func(c *conn, attempt context.Context) error {
-		resp, err := invoke[pb.GetClusterStatusResponse](
-			attempt, c, pbconnect.AdminServiceGetClusterStatusProcedure, &pb.GetClusterStatusRequest{})
-		responded := err == nil || connect.IsWireError(err)
-		err = rpcError(err)
-		if !responded || isClientRejected(err) {
-			return err
-		}
-
-		mu.Lock()
-		defer mu.Unlock()
-		rejection = err
-		if err == nil && best.GetLeader() == "" {
-			best = resp.Cluster
-		}
-		if best.GetLeader() != "" || len(cfg.Endpoints) == 1 {
-			return nil
-		}
-		time.AfterFunc(leaderlessGrace, cancel)
-		return errors.New("no leader")
-	}
-
-	members := newDialer(ctx, cfg, probe)
-	defer members.close()
-	_, err := members.search(ctx, 0, nil, 0)
-	if best != nil {
-		return best, nil
-	}
-	if rejection != nil {
-		return nil, rejection
-	}
-	return nil, err
 }

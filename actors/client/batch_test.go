@@ -37,8 +37,8 @@ type openBatch struct {
 
 func withBatches(t *testing.T, test func(*testing.T, *batchTest)) {
 	synctest.Test(t, func(t *testing.T) {
-		b := &batchTest{member: newFakeMember(t), conn: newConn(t.Context(), threeMembers, 0)}
-		b.member.attach(b.conn)
+		f := newFakeCluster(t, 1)
+		b := &batchTest{member: f.members[0], conn: newConn(t.Context(), f.cfg, f.cfg.Endpoints[0], &f.resolver)}
 		b.member.on("Write", answerAfter(never))
 		b.member.on("Batch", connect.NewServerStreamHandler(pbconnect.LockServiceBatchProcedure, b.serve).ServeHTTP)
 		b.write(t.Context(), "unary")
@@ -207,7 +207,7 @@ func TestQueuedRequestIsDroppedOnceItIsPointless(t *testing.T) {
 		backlog := b.write(t.Context(), "v")
 		b.conn.close()
 		time.Sleep(maxBatchDelay)
-		wantOutcome(t, backlog, "REASON_NOT_LOGGED")
+		wantOutcome(t, backlog, errNotSent.Error())
 		b.wantSizes(t, "[1 1]")
 
 		b.batch(0).end()

@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
-	"sync/atomic"
 	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/request"
@@ -17,22 +19,25 @@ const (
 	// An attempt without a response is retried after TTL/8, clamped to this range.
 	minRetryAfter = 250 * time.Millisecond
 	maxRetryAfter = 2 * time.Second
-	// If the service has been slow, an attempt gets up to maxPatience more.
-	maxPatience = 6 * time.Second
 	// A failed attempt is retried after a backoff that doubles within this range.
 	minBackoff = 5 * time.Millisecond
 	maxBackoff = 250 * time.Millisecond
-	// These limit the pause that an overloaded service can ask for, and how often it is doubled.
-	maxOverloadPause     = time.Minute
-	maxOverloadDoublings = 3
+	// maxDoublings limits how often the pause after a refusal, or before a further route, doubles.
+	maxDoublings = 3
+	// maxOverloadPause limits the pause that an overloaded service can ask for.
+	maxOverloadPause = time.Minute
 	// After this many refusals, the client tries another member, which may have CPU to spare.
 	refusalsPerMember = 3
-	// Each retry is abandoned after maxOverlap retry intervals, which limits how many are in
-	// flight.
+	// attemptTimeout limits an attempt on a route, and a dial. It is generous, because a busy member
+	// accepts connections in order, so a new one would only be served later.
+	attemptTimeout = 20 * time.Second
+	// A retry over a Transport is abandoned after maxOverlap retry intervals, which limits how many
+	// are in flight.
 	maxOverlap = 8
-	// writeTimeout limits an attempt to Write or Delete.
+	// writeTimeout is how long a member may be silent during a request that cannot be repeated.
 	writeTimeout = 10 * time.Second
-	// rejectionGrace is how long a call is retried while the endpoints reject the client.
+	// rejectionGrace is how long a call is retried while the endpoints reject the client, because
+	// credentials may be rotating or a proxy reloading.
 	rejectionGrace = 15 * time.Second
 )
 
@@ -51,13 +56,19 @@ type reply struct {
 //	caller:  attempt 1 ------------------------------------------x canceled, run returns
 //	timer:   |-- retryAfter --| attempt 2 --x fails              |
 //	timer:                                  |- backoff -| attempt 3 --> response
+//
+// Only the first attempt may be parked. A retry must be answered at once, or a healthy service
+// would look silent again.
 type call struct {
-	client     *Client
-	req        *pb.Request
-	retryAfter time.Duration
-	ctx        context.Context // canceling it ends the call and all its attempts
-	cancel     context.CancelFunc
-	pending    atomic.Pointer[conn] // over which a keepalive awaits its response, or nil
+	client *Client
+	req    *pb.Request
+	ctx    context.Context // canceling it ends the call and all its attempts
+	cancel context.CancelFunc
+
+	// These may be changed before run.
+	retryAfter     time.Duration
+	parked         time.Duration // how long the service may park req
+	rejectionGrace time.Duration
 
 	mu       sync.Mutex
 	timer    *time.Timer   // starts the next attempt
@@ -65,8 +76,8 @@ type call struct {
 	late     time.Duration // the longest delay of the timer so far
 	attempts int
 	refusals int       // by an overloaded service
-	waiting  time.Time // when the latest attempt was sent, or zero once it has a response
-	conn     *conn     // of the latest attempt, for a dialed client
+	waiting  bool      // the latest attempt has been sent and has no response
+	race     *race     // nil unless the client is dialed and req is idempotent
 	rejected time.Time // when the endpoints first rejected the client, or zero
 	lastErr  error     // why an earlier attempt failed
 	reply    reply
@@ -76,17 +87,14 @@ type call struct {
 // newCall returns a call that the caller must run. owner is the context of its session or client.
 // Canceling owner aborts the call with the same cause.
 func (c *Client) newCall(owner context.Context, req *pb.Request, retryAfter time.Duration) *call {
-	ctx, cancel := context.WithCancel(owner)
+	call := &call{client: c, req: req, retryAfter: retryAfter, rejectionGrace: rejectionGrace}
+	call.ctx, call.cancel = context.WithCancel(owner)
 	if !idempotent(req) {
-		retryAfter = writeTimeout
+		call.retryAfter = writeTimeout
+	} else if c.network != nil {
+		call.race = &race{network: c.network}
 	}
-	return &call{
-		client:     c,
-		req:        req,
-		retryAfter: retryAfter,
-		ctx:        ctx,
-		cancel:     cancel,
-	}
+	return call
 }
 
 // run returns the first response, or an error if the request was rejected or ctx is done.
@@ -98,6 +106,7 @@ func (c *call) run(ctx context.Context) (reply, error) {
 		stop := context.AfterFunc(ctx, c.cancel)
 		defer stop()
 	}
+	began := time.Now()
 	c.attempt()
 	<-c.ctx.Done()
 
@@ -109,6 +118,9 @@ func (c *call) run(ctx context.Context) (reply, error) {
 	if c.reply.Response != nil || c.err != nil {
 		return c.reply, c.err
 	}
+	if c.race != nil && c.parked == 0 {
+		c.client.network.reportAbandoned(began)
+	}
 	return reply{}, c.canceledError(ctx)
 }
 
@@ -119,10 +131,10 @@ func (c *call) canceledError(ctx context.Context) error {
 	if ctx.Err() != nil {
 		err = contextError(ctx)
 	}
-	if !c.waiting.IsZero() && !idempotent(c.req) {
+	if c.waiting && !idempotent(c.req) {
 		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
 	}
-	if isClientRejected(c.lastErr) || isOverload(c.lastErr) || retryAfterOf(c.lastErr) > 0 {
+	if c.isRejected(c.lastErr) || isRefusal(c.lastErr) {
 		return fmt.Errorf("%w (last attempt: %w)", err, rpcError(c.lastErr))
 	}
 	if failure := c.client.describeFailure(c.lastErr); failure != "" && c.attempts > 0 {
@@ -160,28 +172,19 @@ func overdue(due time.Time) time.Duration {
 	return max(0, time.Since(due))
 }
 
-// retryNow starts another attempt immediately. Unlike a retry after a timeout, it does not cause a
-// failover to another endpoint.
+// retryNow starts another attempt immediately. Unlike a retry after a timeout, it stays with the
+// same member.
 func (c *call) retryNow() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.retryNowLocked()
-}
-
-// retryIfReplaced is like retryNow, if the latest attempt used a conn that has been closed since.
-func (c *call) retryIfReplaced() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.conn.closed.Err() != nil {
-		c.retryNowLocked()
+	if !c.waiting || c.ctx.Err() != nil {
+		return
 	}
-}
-
-func (c *call) retryNowLocked() {
-	if !c.waiting.IsZero() && c.ctx.Err() == nil {
-		c.waiting = time.Time{}
-		c.schedule(0)
+	c.waiting = false
+	if c.race != nil {
+		c.race.repeat = true
 	}
+	c.schedule(0)
 }
 
 // attempt sends the request once. It either ends the call or leaves the timer running for the next
@@ -191,36 +194,25 @@ func (c *call) attempt() {
 	if n == 0 {
 		return
 	}
-	resp, sent, err := c.send(n)
-	if rejection := resp.GetError(); rejection != nil {
-		err = rejection
-	}
+	r, err := c.send(n)
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.ctx.Err() != nil {
 		return
 	}
-	latest := n == c.attempts
 	if err == nil {
-		// When a retry arrives, the service answers the earlier, parked attempt with QUEUED (A2).
-		// Ignore that response: the caller would poll again, and the new poll would displace the
-		// parked retry in the same way. The exception is a first poll with a shortened timeout,
-		// which the caller sends only once.
-		queued := resp.GetAcquire().GetStatus() == pb.AcquireStatus_ACQUIRE_STATUS_QUEUED
-		shortened := c.req.GetAcquire().GetPollTimeout() != nil
-		if latest || !queued || shortened {
-			c.reply = reply{resp, sent}
-			c.cancel()
-		}
+		c.reply = r
+		c.cancel()
 		return
 	}
 
-	c.err = c.finalError(err)
+	latest := n == c.attempts
+	c.err = c.finalError(err, latest)
 	if c.err != nil {
 		c.cancel()
 	} else if latest {
-		c.waiting = time.Time{}
+		c.waiting = false
 		c.lastErr = err
 		c.retryLater(n, err)
 	}
@@ -228,17 +220,18 @@ func (c *call) attempt() {
 
 // retryLater schedules the next attempt after attempt n has failed. The caller must hold mu.
 func (c *call) retryLater(n int, err error) {
-	least := min(retryAfterOf(err), maxOverloadPause)
-	if least <= 0 {
-		c.schedule(min(backoff(n), c.retryAfter))
-		return
+	pause := min(backoff(n), c.retryAfter)
+	stay := isOverload(err) // a limit of this user, which another member has too
+	if least := min(retryAfterOf(err), maxOverloadPause); least > 0 {
+		// A refusal costs an overloaded service about as much as a keepalive, so the pause doubles.
+		c.refusals++
+		pause = jitter(least << min(c.refusals, maxDoublings))
+		stay = c.refusals%refusalsPerMember != 0
 	}
-	// A refusal costs an overloaded service about as much as a keepalive, so the pause doubles.
-	c.refusals++
-	c.schedule(jitter(least << min(c.refusals, maxOverloadDoublings)))
-	if c.conn != nil && c.refusals%refusalsPerMember == 0 {
-		c.client.network.slow(c.conn, time.Now())
+	if c.race != nil {
+		c.race.repeat = stay
 	}
+	c.schedule(pause)
 }
 
 // begin returns the number of a new attempt, or 0 if the call is over.
@@ -250,107 +243,109 @@ func (c *call) begin() int {
 	}
 	c.late = max(c.late, overdue(c.due))
 	c.due = time.Time{}
-	timedOut := !c.waiting.IsZero() // the previous attempt still has no response
-	if timedOut {
-		if c.conn != nil {
-			c.client.network.slow(c.conn, c.waiting)
-		}
-		if !idempotent(c.req) {
-			c.err = fmt.Errorf("%w: no response within %v", ErrOutcomeUnknown, writeTimeout)
-			c.cancel()
-			return 0
-		}
+	if c.waiting && !idempotent(c.req) {
+		c.err = fmt.Errorf("%w: no response within %v", ErrOutcomeUnknown, writeTimeout)
+		c.cancel()
+		return 0
 	}
-	c.waiting = time.Time{}
+	c.waiting = false
 	c.attempts++
 	return c.attempts
 }
 
-// send makes attempt n and schedules the next. The timer does not run while the client reconnects,
-// so attempts do not pile up during an outage.
-func (c *call) send(n int) (resp *pb.Response, sent time.Time, err error) {
+// send makes attempt n and schedules the next.
+func (c *call) send(n int) (reply, error) {
+	req, parked := c.req, c.parked
+	if n > 1 {
+		req, parked = withoutParking(req), 0
+	}
+	switch {
+	case c.race != nil:
+		return c.sendOnNextRoute(req, parked)
+	case c.client.network != nil:
+		return c.sendOnVerifiedConn()
+	}
+
 	ctx := c.ctx
-	network := c.client.network
-	var conn *conn
-	if network != nil {
-		conn, err = c.awaitConn(ctx, n)
-		if err != nil {
-			return nil, sent, err
-		}
-	}
-
-	timeout := c.attemptTimeout()
-	c.mu.Lock()
-	err = ctx.Err()
-	if err == nil {
-		sent = time.Now()
-		c.conn = conn
-		c.waiting = sent
-		c.schedule(timeout)
-	}
-	c.mu.Unlock()
-	if err != nil {
-		return nil, sent, err
-	}
-
 	if n > 1 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, max(maxOverlap*c.retryAfter, 2*timeout))
+		ctx, cancel = context.WithTimeout(ctx, maxOverlap*c.retryAfter)
 		defer cancel()
 	}
-	if network != nil && c.req.GetKeepAlive() != nil {
-		// Resend the keepalive as soon as a search replaces this conn.
-		stop := context.AfterFunc(conn.closed, c.retryIfReplaced)
-		defer stop()
-		c.pending.Store(conn)
-		defer c.pending.CompareAndSwap(conn, nil)
+	if err := c.startWaiting(c.retryAfter + parked); err != nil {
+		return reply{}, err
 	}
-	if network != nil {
-		resp, err = network.roundTrip(ctx, conn, c.req)
-	} else {
-		resp, err = c.client.transport.RoundTrip(ctx, c.req)
-	}
-	return resp, sent, err
+	return sendOnce(ctx, c.client.transport.RoundTrip, req)
 }
 
-// attemptTimeout returns how long the next attempt may go without a response before it is retried.
-func (c *call) attemptTimeout() time.Duration {
-	network := c.client.network
-	if network == nil || !idempotent(c.req) {
-		return c.retryAfter
+func (c *call) sendOnNextRoute(req *pb.Request, parked time.Duration) (r reply, err error) {
+	c.mu.Lock()
+	route, wait := c.race.next(c.retryAfter + parked)
+	c.mu.Unlock()
+
+	if err = c.startWaiting(wait); err == nil {
+		ctx, cancel := context.WithTimeout(c.ctx, attemptTimeout+parked)
+		defer cancel()
+		r, err = c.client.network.try(ctx, route, req)
 	}
-	limit := maxPatience
-	if c.req.GetKeepAlive() != nil {
-		limit = c.retryAfter / 4 // the session needs time for another member
-	}
-	return c.retryAfter + min(network.patience(), limit)
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.race.finish(route, err)
+	return r, err
 }
 
-// awaitConn returns the conn for attempt n of a dialed client.
-func (c *call) awaitConn(ctx context.Context, n int) (*conn, error) {
-	network := c.client.network
+func (c *call) sendOnVerifiedConn() (reply, error) {
+	conn, err := c.client.verifiedConn(c.ctx)
+	if err == nil {
+		err = c.startWaiting(c.retryAfter)
+	}
+	if err != nil {
+		return reply{}, err
+	}
+	r, err := conn.attempt(c.ctx, c.req)
+	if c.ctx.Err() == nil {
+		c.client.network.report(conn, r.sent, err)
+	}
+	return r, err
+}
+
+// startWaiting notes that an attempt is about to be sent, and schedules the next one after d. It
+// fails if the call is over.
+func (c *call) startWaiting(d time.Duration) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err := c.ctx.Err(); err != nil {
+		return err
+	}
+	c.waiting = true
+	c.schedule(d)
+	return nil
+}
+
+// sendOnce calls roundTrip, and returns a rejection as an error.
+func sendOnce(
+	ctx context.Context, roundTrip func(context.Context, *pb.Request) (*pb.Response, error), req *pb.Request,
+) (reply, error) {
+	sent := time.Now()
+	resp, err := roundTrip(ctx, req)
+	if rejection := resp.GetError(); rejection != nil {
+		err = rejection
+	}
+	return reply{resp, sent}, err
+}
+
+// withoutParking returns a request like req that a healthy service answers at once.
+func withoutParking(req *pb.Request) *pb.Request {
 	switch {
-	case c.req.GetKeepAlive() == nil:
-		// A request that cannot be retried must not go to an endpoint that may be dead.
-		return network.await(ctx, !idempotent(c.req))
-	case n == 1:
-		return network.conn(), nil
+	case req.GetAcquire() != nil:
+		req = proto.CloneOf(req)
+		req.GetAcquire().PollTimeout = durationpb.New(0)
+	case req.GetListEvents().GetPollTimeout() != nil:
+		req = proto.CloneOf(req)
+		req.GetListEvents().PollTimeout = nil
 	}
-
-	// A keepalive is not repeated while the member is still working on it. Over HTTP/1.1 that would
-	// even take another connection.
-	for {
-		brief, cancel := context.WithTimeout(ctx, c.retryAfter/2)
-		conn, err := network.await(brief, false)
-		searching := brief.Err() != nil && ctx.Err() == nil
-		cancel()
-		if !searching {
-			return conn, err
-		}
-		if current := network.conn(); current != c.pending.Load() {
-			return current, nil
-		}
-	}
+	return req
 }
 
 // schedule starts the next attempt after d. The caller must hold mu.
@@ -365,7 +360,10 @@ func (c *call) schedule(d time.Duration) {
 
 // finalError returns the error with which a failed attempt ends the call, or nil to retry. The
 // caller must hold mu.
-func (c *call) finalError(err error) error {
+func (c *call) finalError(err error, latest bool) error {
+	if hadNoEffect(err) || isOverload(err) {
+		return nil
+	}
 	detail, isRejection := errors.AsType[*pb.Error](err)
 	reason := detail.GetReason()
 	embedded := c.client.network == nil
@@ -382,19 +380,26 @@ func (c *call) finalError(err error) error {
 		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, rejectedError{detail})
 	}
 
-	if reason == pb.Reason_REASON_NOT_LOGGED || isOverload(err) {
-		return nil
-	}
 	if isClientRejected(err) && !embedded {
-		// The rejection may be temporary, because credentials are rotating or a proxy is reloading.
+		// The latest attempt starts only once the earlier ones have had their time.
+		othersHadTheirTurn := c.race == nil || (latest && c.race.triedAll())
+		if !c.isRejected(err) || !othersHadTheirTurn {
+			return nil
+		}
 		if c.rejected.IsZero() {
 			c.rejected = time.Now()
 		}
-		if time.Since(c.rejected) < rejectionGrace {
+		if time.Since(c.rejected) < c.rejectionGrace {
 			return nil
 		}
 	}
 	return rejectedError{detail}
+}
+
+// isRejected reports whether err rejects the client, and is not just the opinion of a few endpoints.
+// The caller must hold mu.
+func (c *call) isRejected(err error) bool {
+	return isClientRejected(err) && (c.race == nil || mostReject(c.client.network.endpoints, c.race.failures))
 }
 
 // idempotent reports whether req may be repeated after an unknown outcome (N12).

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -40,6 +41,7 @@ type Client struct {
 	keepAlives chan struct{}
 
 	closeOnce *closeOnce
+	warnedTTL atomic.Bool // see warnIfTooFar
 
 	mu       sync.Mutex
 	sessions map[*Session]struct{} // nil after Close
@@ -101,9 +103,9 @@ func (c *Client) close() error {
 // do sends a request that belongs to no session. Error messages start with op and the quoted
 // subject, unless that is empty.
 func (c *Client) do(ctx context.Context, op, subject string, req *pb.Request) (*pb.Response, error) {
-	parked := req.GetListEvents().GetPollTimeout().AsDuration() // zero for other requests
-	retryAfter := maxRetryAfter + parked
-	r, err := c.newCall(c.ctx, req, retryAfter).run(ctx)
+	call := c.newCall(c.ctx, req, maxRetryAfter)
+	call.parked = req.GetListEvents().GetPollTimeout().AsDuration() // zero for other requests
+	r, err := call.run(ctx)
 	switch {
 	case err == nil:
 		return r.Response, nil

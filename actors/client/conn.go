@@ -8,19 +8,18 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptrace"
+	"net/url"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/internal/resolve"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
 const (
-	// connectTimeout limits one connection attempt. It is long enough for a DNS lookup in which one
-	// name server times out.
-	connectTimeout = 20 * time.Second
 	// pingTimeout is both the idle time before an HTTP/2 ping and the timeout for its reply. It
 	// exceeds maxKeepAliveInterval, so a client with a session sends no pings.
 	pingTimeout      = 10 * time.Second
@@ -42,26 +41,27 @@ func immediate(ctx context.Context) context.Context {
 	return context.WithValue(ctx, immediateKey{}, true)
 }
 
-type noDialKey struct{}
+// probeRequest succeeds if the endpoint accepts the credentials and reaches a leader with a quorum.
+// A successful connection proves neither, so this is the cheapest read (E2). During an election the
+// server delays its response until there is a leader.
+var probeRequest = &pb.Request{Op: &pb.Request_ListEvents{ListEvents: &pb.ListEventsRequest{}}}
 
-// withoutDialing returns a context whose calls fail with errWouldDial, unless a connection is
-// available at once.
-func withoutDialing(ctx context.Context) context.Context {
-	return context.WithValue(ctx, noDialKey{}, true)
-}
+// A notSentError means that a request has not left this process, so even a Write is safe to retry.
+type notSentError struct{ error }
 
-var errWouldDial = pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "no connection is idle")
+func (e notSentError) Unwrap() error { return e.error }
 
 // A conn is a pool of HTTP connections to one endpoint with one set of credentials.
 type conn struct {
-	route  int // see dialer
+	route  *route // nil unless it belongs to a network
 	url    string
 	apiKey string
 	http   *http.Transport
-	dial   func(ctx context.Context, network, address string) (net.Conn, error)
 	rpcs   sync.Map // lazily created Connect clients, keyed by procedure or pb.Request field
 
-	closed     context.Context // canceled by close
+	lastLatency atomic.Int64 // see latency
+
+	closed     context.Context // canceled by close, or with the client
 	markClosed context.CancelFunc
 
 	// Each kind of request has its own queue, so that a backlog of other requests cannot delay
@@ -72,20 +72,21 @@ type conn struct {
 }
 
 // newConn returns a conn that connects on first use. Its batches are canceled when ctx is done.
-func newConn(ctx context.Context, cfg Config, index int) *conn {
-	scheme := "http://"
-	if cfg.TLS != nil {
-		scheme = "https://"
+func newConn(ctx context.Context, cfg Config, endpoint string, resolver *resolve.Dialer) *conn {
+	c := &conn{url: cfg.scheme() + "://" + endpoint, apiKey: cfg.APIKey}
+	dial := func(ctx context.Context, _, address string) (net.Conn, error) {
+		// A dial outlives its request, so that a later one can use the connection.
+		ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+		defer cancel()
+		return resolver.Dial(ctx, address)
 	}
-	c := &conn{url: scheme + cfg.Endpoints[index], apiKey: cfg.APIKey}
-	c.dial = (&net.Dialer{Timeout: connectTimeout}).DialContext
-	c.closed, c.markClosed = context.WithCancel(context.Background())
+	c.closed, c.markClosed = context.WithCancel(ctx)
 	// Plaintext connections use HTTP/1.1, which needs less CPU. With TLS, HTTP/2 saves handshakes.
 	c.http = &http.Transport{
 		Proxy:                  http.ProxyFromEnvironment,
-		DialContext:            c.dialIfAllowed,
+		DialContext:            dial,
 		TLSClientConfig:        cfg.TLS.Clone(),
-		TLSHandshakeTimeout:    connectTimeout,
+		TLSHandshakeTimeout:    attemptTimeout,
 		ForceAttemptHTTP2:      cfg.TLS != nil,
 		HTTP2:                  &http.HTTP2Config{SendPingTimeout: pingTimeout, PingTimeout: pingTimeout},
 		IdleConnTimeout:        idleTimeout,
@@ -99,12 +100,17 @@ func newConn(ctx context.Context, cfg Config, index int) *conn {
 	return c
 }
 
-func (c *conn) dialIfAllowed(ctx context.Context, network, address string) (net.Conn, error) {
-	if ctx.Value(noDialKey{}) != nil {
-		return nil, errWouldDial
+// prefetch looks up an endpoint in the background, unless a proxy does that for the client.
+func prefetch(cfg Config, endpoint string, resolver *resolve.Dialer) {
+	target := &url.URL{Scheme: cfg.scheme(), Host: endpoint}
+	if proxy, _ := http.ProxyFromEnvironment(&http.Request{URL: target}); proxy == nil {
+		resolver.Prefetch(endpoint)
 	}
-	return c.dial(ctx, network, address)
 }
+
+// latency returns how long the latest successful call waited for its response once it had a
+// connection, or 0 if there has been none.
+func (c *conn) latency() time.Duration { return time.Duration(c.lastLatency.Load()) }
 
 // close closes the idle connections now, and the others once their calls have finished.
 func (c *conn) close() {
@@ -132,26 +138,23 @@ func (c *conn) roundTrip(ctx context.Context, req *pb.Request) (resp *pb.Respons
 		resp, err = c.sessions.roundTrip(ctx, req, size)
 	case request.Is(req, request.Store):
 		resp, err = c.bulk.roundTrip(ctx, req, size)
+	case req == probeRequest:
+		resp, err = c.unary(immediate(ctx), req)
 	default: // not batched, because the response can be large
 		resp, err = c.unary(ctx, req)
 	}
 	if rejection := rejectionOf(err); rejection != nil {
 		return rejection.Response(), nil
 	}
-	return resp, err
+	return resp, rpcError(err)
 }
 
-// probe returns nil if the endpoint accepts the credentials and reaches a leader with a quorum. A
-// successful connection proves neither, so probe performs the cheapest read (E2). During an
-// election the server delays its response until there is a leader.
-func (c *conn) probe(ctx context.Context) error {
-	ping := &pb.Request{Op: &pb.Request_ListEvents{ListEvents: &pb.ListEventsRequest{}}}
-	_, err := c.unary(immediate(ctx), ping)
-	err = rpcError(err)
-	if needsFailover(err) {
-		return err
+// attempt is like roundTrip, but returns a rejection as an error.
+func (c *conn) attempt(ctx context.Context, req *pb.Request) (reply, error) {
+	if err := ctx.Err(); err != nil {
+		return reply{}, notSentError{err}
 	}
-	return nil
+	return sendOnce(ctx, c.roundTrip, req)
 }
 
 // Do implements [connect.HTTPClient]. It adds the client's headers and never follows redirects.
@@ -163,26 +166,25 @@ func (c *conn) Do(req *http.Request) (*http.Response, error) {
 		req.Header.Set(immediateHeader, "1")
 	}
 
-	var connected atomic.Bool
-	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }}
+	var connected atomic.Pointer[time.Time]
+	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(new(time.Now())) }}
 	ctx := httptrace.WithClientTrace(req.Context(), trace)
 	resp, err := c.http.RoundTrip(req.WithContext(ctx))
-	if errors.Is(err, errWouldDial) {
-		return nil, errWouldDial
-	}
 	if isTLSRejection(err) {
 		return nil, pb.Errorf(pb.Reason_REASON_UNAUTHENTICATED, "%v", err)
 	}
 	if err != nil {
-		// Without a connection nothing was sent, so even a Write is safe to retry.
-		if !connected.Load() && req.Context().Err() == nil {
-			return nil, pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "%v", err)
+		if connected.Load() == nil && req.Context().Err() == nil {
+			return nil, notSentError{err}
 		}
 		return resp, err
 	}
 
-	fromService := resp.StatusCode == http.StatusOK || resp.Header.Get("Lkactor-Reason") != ""
-	if fromService {
+	if resp.StatusCode == http.StatusOK {
+		c.lastLatency.Store(int64(time.Since(*connected.Load())))
+		return resp, nil
+	}
+	if resp.Header.Get("Lkactor-Reason") != "" {
 		return resp, nil
 	}
 	_ = resp.Body.Close()

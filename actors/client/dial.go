@@ -8,8 +8,9 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"slices"
 	"strings"
+
+	"github.com/leasekeeper/lkactor/actors/internal/resolve"
 )
 
 // Config configures [Dial].
@@ -26,10 +27,18 @@ type Config struct {
 	// therefore rotate while leases are held. Invalid values are ignored. Reload is never called
 	// concurrently and must not block.
 	Reload func() (tlsConfig *tls.Config, apiKey string)
-	// Logger, if set, receives reconnections, failing keepalives and lost leases. At level Info, it
-	// also receives the holders of a lock for which an acquire has waited 3 s, and later the grant.
-	// Its handler must not block or call the client.
+	// Logger, if set, receives reconnections, failing keepalives, lost leases, and a warning if a
+	// TTL is too short for the distance to the service. At level Info, it also receives the holders
+	// of a lock for which an acquire has waited 3 s, and later the grant. Its handler must not block
+	// or call the client.
 	Logger *slog.Logger
+}
+
+func (cfg Config) scheme() string {
+	if cfg.TLS != nil {
+		return "https"
+	}
+	return "http"
 }
 
 func (cfg Config) validate() error {
@@ -59,19 +68,25 @@ func (cfg Config) validate() error {
 // [ErrPermissionDenied] if credentials or certificates are rejected at a majority of the endpoints
 // and accepted at none. ctx limits only this call; the caller must close the client.
 //
+// The client looks up all endpoints at once, and falls back on those addresses whenever a later
+// lookup fails or is slow.
+//
 // The client honors HTTPS_PROXY and the related variables; see [net/http.ProxyFromEnvironment].
 func Dial(ctx context.Context, cfg Config) (*Client, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("dial: %w: %w", ErrInvalidArgument, err)
 	}
-	cfg.Endpoints = slices.Clone(cfg.Endpoints)
+	return dial(ctx, cfg, new(resolve.Dialer))
+}
+
+func dial(ctx context.Context, cfg Config, resolver *resolve.Dialer) (*Client, error) {
 	cfg.Logger = cmp.Or(cfg.Logger, discardLogger)
-	n, err := connectNetwork(ctx, cfg, (*conn).probe)
-	if err != nil {
+	c := newClient(nil)
+	c.network = newNetwork(c.ctx, cfg, resolver)
+	c.log = cfg.Logger
+	if _, err := c.verifiedConn(ctx); err != nil {
+		_ = c.Close() // it has no sessions, so this cannot fail
 		return nil, fmt.Errorf("dial %s: %w", strings.Join(cfg.Endpoints, ","), err)
 	}
-	c := newClient(nil)
-	c.network = n
-	c.log = cfg.Logger
 	return c, nil
 }

@@ -208,37 +208,6 @@ func TestProbesAndKeepAliveBatchesAreMarkedImmediate(t *testing.T) {
 	eventually(t, "a batch of keepalives", batched.Load)
 }
 
-func TestNoRetriesDuringOutage(t *testing.T) {
-	t.Parallel()
-	const callers = 50
-	target, _ := serve(t, startEngine(t), server.Config{})
-	member := newFront(t, target, "http")
-	c := dial(t, member.address)
-	ctx := timeout(t, time.Minute)
-	var probes, requests atomic.Int32
-	member.set(func(w http.ResponseWriter, r *http.Request) bool {
-		if isProbe(r) {
-			probes.Add(1)
-		} else {
-			requests.Add(1)
-		}
-		return reject(pb.Reason_REASON_NOT_LOGGED)(w, r)
-	})
-	var wg sync.WaitGroup
-	for range callers {
-		wg.Go(func() {
-			_, err := c.GetLock(ctx, "L")
-			wantError(t, err, nil)
-		})
-	}
-	eventually(t, "several probes", func() bool { return probes.Load() > 8 })
-	if n := requests.Load(); n > callers {
-		t.Errorf("%d callers sent %d requests during the outage", callers, n)
-	}
-	member.set(nil)
-	wg.Wait()
-}
-
 func TestSessionBatchesStaySmall(t *testing.T) {
 	target, _ := serve(t, startEngine(t), server.Config{})
 	member := newFront(t, target, "http")
@@ -309,27 +278,6 @@ func TestRefusedSessionWaitsLongerEachTime(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestRefusedSessionKeepsItsConnection(t *testing.T) {
-	t.Parallel()
-	target, _ := serve(t, startEngine(t), server.Config{})
-	member := newFront(t, target, "http")
-	c := dial(t, member.address)
-	var refused atomic.Bool
-	var probes atomic.Int32
-	member.set(func(w http.ResponseWriter, r *http.Request) bool {
-		if isProbe(r) && refused.Load() {
-			probes.Add(1)
-		}
-		if r.URL.Path != pbconnect.LockServiceOpenSessionProcedure || refused.Load() {
-			return false
-		}
-		refused.Store(true)
-		return rejectWith(overloaded)(w, r)
-	})
-	open(t, c, "a", client.SessionTTL(time.Hour))
-	wantEqual(t, "probes", probes.Load(), 0)
 }
 
 func TestKeepAlivesInProgressAreLimited(t *testing.T) {

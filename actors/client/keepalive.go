@@ -16,6 +16,8 @@ const (
 	maxKeepAlives        = 2048 // in progress, per client
 	// A timer that fires more than TTL/stallFraction late shows that the process was stalled.
 	stallFraction = 10
+	// Below minDistance, the latency adds little to a failover, so a short TTL is no surprise.
+	minDistance = 100 * time.Millisecond
 )
 
 // keepAliveState is the schedule of a session's keepalives, and what is needed to explain why they
@@ -39,16 +41,41 @@ func (s *Session) keepAliveInterval() time.Duration { return min(s.ttl/3, maxKee
 
 // keepAliveRetryAfter returns how long a keepalive may go without a response.
 //
-// A dialed client waits for all of the interval, if possible, except the time for one attempt on
-// another member. With the default TTL that outlasts an election, during which a fleet would
-// otherwise dial the other members in vain. A [Transport] may lose requests, so it retries sooner.
+// A keepalive must succeed within one interval, or "lkactor run" stops its job. A dialed client
+// uses all of that time except what two further routes need (see race). With the default TTL and a
+// nearby service that outlasts an election, during which a fleet would otherwise dial the other
+// members in vain. A [Transport] may lose requests, so it retries sooner.
 func (s *Session) keepAliveRetryAfter() time.Duration {
 	interval := s.keepAliveInterval()
 	retryAfter := min(s.retryAfter(), interval)
 	if s.client.network == nil {
 		return retryAfter
 	}
-	return max(retryAfter, interval-maxRetryAfter)
+	return max(retryAfter, interval-2*s.client.network.connectTime())
+}
+
+// SafeTTL is for the lkactor command. It returns the least TTL with which a job survives the failure
+// of a member, and the latency from which that follows. Both are 0 if the service is near.
+func (c *Client) SafeTTL() (ttl, latency time.Duration) {
+	if c.network == nil || c.network.minLatency() < minDistance {
+		return 0, 0
+	}
+	// A third of the TTL must cover the wait for a silent member, and then a new connection and
+	// another member's answer, with a lost packet in each.
+	latency = c.network.minLatency().Round(time.Millisecond)
+	ttl = 3 * (maxRetryAfter + retransmitTimeout + 4*latency)
+	return ttl.Round(time.Second), latency
+}
+
+// warnIfTooFar warns, once per client, if the session's TTL is too short for the distance to the
+// service.
+func (s *Session) warnIfTooFar() {
+	safe, latency := s.client.SafeTTL()
+	if s.ttl >= safe || s.client.warnedTTL.Swap(true) {
+		return
+	}
+	s.client.log.Warn("the TTL is too short for the latency of the lock service, so a failover can stop this job",
+		"session", s.name, "ttl", s.ttl, "latency", latency, "safe_ttl", safe)
 }
 
 // untilKeepAlive returns the delay until the next keepalive, given when the last one was sent. For

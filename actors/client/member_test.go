@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -16,6 +17,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/leasekeeper/lkactor/actors/internal/resolve"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -25,16 +27,25 @@ type fakeMember struct {
 	start    time.Time
 	accepted chan net.Conn
 	closed   chan struct{}
-	conns    atomic.Int32 // that are open
-	down     atomic.Bool  // it refuses new connections
+	conns    atomic.Int32  // that are open
+	down     atomic.Bool   // it refuses new connections
+	dark     atomic.Bool   // it ignores them
+	numbered atomic.Int32  // the number of the latest connection
+	dropped  atomic.Int32  // the connections up to this number are silent
+	distance time.Duration // a round trip; it must be set before the first dial
 
 	mu       sync.Mutex
 	handlers map[string]http.HandlerFunc // by the name of the RPC
 	times    map[string][]time.Duration  // since start
 }
 
-// The RPC that probes a member.
-const probeRPC = "ListEvents"
+const (
+	probeRPC = "ListEvents"
+	anyRPC   = "*"    // has the handler for the RPCs that have none of their own
+	dials    = "dial" // is recorded like an RPC
+)
+
+var errRefused = errors.New("connection refused")
 
 func newFakeMember(t *testing.T) *fakeMember {
 	m := &fakeMember{
@@ -49,6 +60,9 @@ func newFakeMember(t *testing.T) *fakeMember {
 			m.conns.Add(-1)
 		}
 	}}
+	server.ConnContext = func(ctx context.Context, _ net.Conn) context.Context {
+		return context.WithValue(ctx, connNumberKey{}, m.numbered.Add(1))
+	}
 	go server.Serve(m)
 	t.Cleanup(func() {
 		_ = server.Close()
@@ -74,32 +88,58 @@ func (m *fakeMember) Close() error {
 
 func (*fakeMember) Addr() net.Addr { return &net.UnixAddr{} }
 
-// attach makes c connect to the member. It must be called before c is used.
-func (m *fakeMember) attach(c *conn) {
-	c.http.Proxy = nil
-	c.dial = func(context.Context, string, string) (net.Conn, error) {
-		if m.down.Load() {
-			return nil, errRefused
-		}
-		near, far := net.Pipe()
-		select {
-		case m.accepted <- far:
-			return near, nil
-		case <-m.closed:
-			return nil, errRefused
-		}
+func (m *fakeMember) dial(ctx context.Context, _ string) (net.Conn, error) {
+	m.record(dials)
+	if m.dark.Load() {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	if m.down.Load() {
+		return nil, errRefused
+	}
+	time.Sleep(2 * m.distance) // for TCP and TLS
+	near, far := net.Pipe()
+	select {
+	case m.accepted <- far:
+		return near, nil
+	case <-m.closed:
+		return nil, errRefused
 	}
 }
 
-func (m *fakeMember) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	rpc := path.Base(r.URL.Path)
+// record notes the time of a call, and returns its handler.
+func (m *fakeMember) record(rpc string) http.HandlerFunc {
 	m.mu.Lock()
+	defer m.mu.Unlock()
 	m.times[rpc] = append(m.times[rpc], time.Since(m.start))
-	handle := m.handlers[rpc]
-	m.mu.Unlock()
-	if handle == nil {
+	if handle := m.handlers[rpc]; handle != nil {
+		return handle
+	}
+	return m.handlers[anyRPC]
+}
+
+type connNumberKey struct{}
+
+// dropConns makes the open connections silent, as a firewall does that has forgotten them.
+func (m *fakeMember) dropConns() { m.dropped.Store(m.numbered.Load()) }
+
+// goDark makes the member silent, also for new connections.
+func (m *fakeMember) goDark() {
+	m.dark.Store(true)
+	m.dropConns()
+}
+
+func (m *fakeMember) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	handle := m.record(path.Base(r.URL.Path))
+	switch {
+	case r.Context().Value(connNumberKey{}).(int32) <= m.dropped.Load():
+		handle = answerAfter(never)
+	case handle == nil && path.Base(r.URL.Path) == "Batch":
+		handle = answerBatch
+	case handle == nil:
 		handle = answerAfter(0)
 	}
+	time.Sleep(m.distance)
 	handle(w, r)
 }
 
@@ -146,10 +186,14 @@ func answerAfter(d time.Duration) http.HandlerFunc {
 	}
 }
 
-// answerBatch answers a batch of one request.
+// answerBatch answers every request of a batch with an empty response.
 func answerBatch(w http.ResponseWriter, r *http.Request) {
-	answer := func(_ context.Context, _ *pb.BatchRequest, out *connect.ServerStream[pb.BatchResponse]) error {
-		return out.Send(&pb.BatchResponse{Items: []*pb.BatchResponse_Item{{Response: new(pb.Response)}}})
+	answer := func(_ context.Context, in *pb.BatchRequest, out *connect.ServerStream[pb.BatchResponse]) error {
+		batch := new(pb.BatchResponse)
+		for i := range in.Requests {
+			batch.Items = append(batch.Items, &pb.BatchResponse_Item{Index: uint32(i), Response: new(pb.Response)})
+		}
+		return out.Send(batch)
 	}
 	connect.NewServerStreamHandlerSimple(r.URL.Path, answer).ServeHTTP(w, r)
 }
@@ -175,22 +219,71 @@ func answerReason(reason pb.Reason) http.HandlerFunc {
 	return answerError(pb.Errorf(reason, "injected"))
 }
 
+// A fakeCluster gives its members their addresses in the order in which they are first dialed. So
+// although a client shuffles the endpoints, it uses the members in order.
+type fakeCluster struct {
+	members  []*fakeMember
+	cfg      Config
+	resolver resolve.Dialer
+
+	mu        sync.Mutex
+	addresses []string // of the members that have been dialed
+}
+
+func newFakeCluster(t *testing.T, size int) *fakeCluster {
+	f := new(fakeCluster)
+	for i := range size {
+		f.members = append(f.members, newFakeMember(t))
+		f.cfg.Endpoints = append(f.cfg.Endpoints, fmt.Sprintf("127.0.0.%d:1", i+1))
+	}
+	f.resolver.DialIP = func(ctx context.Context, address string) (net.Conn, error) {
+		return f.member(address).dial(ctx, address)
+	}
+	return f
+}
+
+func (f *fakeCluster) member(address string) *fakeMember {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !slices.Contains(f.addresses, address) {
+		f.addresses = append(f.addresses, address)
+	}
+	return f.members[slices.Index(f.addresses, address)]
+}
+
+func (f *fakeCluster) dial(ctx context.Context) (*Client, error) {
+	return dial(ctx, f.cfg, &f.resolver)
+}
+
+// connect returns a client that is closed when the test ends.
+func (f *fakeCluster) connect(t *testing.T) *Client {
+	t.Helper()
+	c, err := f.dial(within(t, time.Minute))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = c.Close() })
+	for _, r := range c.network.routes {
+		f.member(r.endpoint)
+	}
+	return c
+}
+
 // withMembers runs a test in a bubble, with a client that has dialed three members. It uses the
 // first one, and would try the others in order.
 func withMembers(t *testing.T, test func(*testing.T, *Client, []*fakeMember)) {
 	synctest.Test(t, func(t *testing.T) {
-		members := []*fakeMember{newFakeMember(t), newFakeMember(t), newFakeMember(t)}
-		var attached sync.Map
-		c := newClient(nil)
-		c.network = connectWith(t, threeMembers, func(c *conn, ctx context.Context) error {
-			if _, known := attached.LoadOrStore(c, true); !known {
-				members[c.route].attach(c)
-			}
-			return c.probe(ctx)
-		})
-		defer c.Close()
-		test(t, c, members)
+		f := newFakeCluster(t, 3)
+		test(t, f.connect(t), f.members)
 	})
+}
+
+// countCalls returns how often the members together have received an RPC.
+func countCalls(members []*fakeMember, rpc string) (n int) {
+	for _, m := range members {
+		n += len(m.calls(rpc))
+	}
+	return n
 }
 
 func within(t *testing.T, d time.Duration) context.Context {

@@ -2,280 +2,295 @@ package client
 
 import (
 	"context"
+	"errors"
 	"log/slog"
+	"math/rand/v2"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/internal/resolve"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 const (
-	// A request that cannot be retried is sent only to an endpoint that has responded within
-	// maxSilence.
+	// maxSilence is how long a response counts as proof that a member works. A request that cannot
+	// be repeated needs such proof.
 	maxSilence = time.Second
-	// A search is abandoned once no request has waited for it for idleSearch. Until then it
-	// continues, so that a caller who polls with a short timeout gets a connection eventually.
-	idleSearch = 2 * maxRetryAfter
+	// retransmitTimeout is how long TCP takes to replace a lost packet of a new connection
+	// (RFC 6298, section 2.1).
+	retransmitTimeout = time.Second
+	// minRoutes is the least number of routes. An address may be that of a load balancer, which can
+	// connect each route to a different member.
+	minRoutes = 4
 )
 
-// A network selects the route over which a dialed client sends all its requests. When that route
-// fails or is slow, a single search looks for a better one, and requests wait for its result. The
-// traffic during an outage therefore does not depend on the number of callers.
+// A network is a ring of routes to the service, one of which is the current one. The ring has every
+// endpoint at least twice, so the way around a silent connection is just another route.
 //
-// One attempt of each keepalive stays on the current route meanwhile, because the whole cluster may
-// be slow, and that route is then the best one. Any success on it ends the search.
+// A network has no goroutine and sends nothing by itself. Each call finds its own way (see race),
+// and the route on which it succeeds becomes the current one.
 type network struct {
-	ctx       context.Context // canceled by close
-	cancel    context.CancelFunc
-	dialer    *dialer
+	ctx       context.Context // of the client
+	endpoints []string
+	routes    []*route
+	resolver  *resolve.Dialer
 	log       *slog.Logger
-	searching sync.WaitGroup
+	verifying chan struct{} // a semaphore, so that concurrent writes share a probe
 
-	mu        sync.Mutex
-	route     int
-	selected  time.Time // when the last search ended with route
-	responded time.Time // when route last responded
-	search    *search   // nil unless one is in progress
-	// latency is how long the service has recently needed to respond. It rises at once, and falls by
-	// half with each faster response.
-	latency time.Duration
+	mu        sync.Mutex // also guards the routes
+	cfg       Config     // with the latest valid credentials
+	reload    bool       // set once the credentials that the caller passed in may be out of date
+	current   *route
+	responded time.Time        // when current last answered
+	latency   time.Duration    // of the fastest response so far, which no load has inflated
+	abandoned int              // calls that have given up on current since it answered
+	failures  map[string]error // by endpoint, since current answered; nil stands for silence
 }
 
-// A search is one call to dialer.search. The network's mutex guards its fields.
-type search struct {
-	ctx       context.Context // canceled when the search ends
-	cancel    context.CancelFunc
-	rejection error
-	waiters   int
-	idle      *time.Timer // runs while there are no waiters
+// A route is one way to an endpoint. Until it is known to work, attempts take turns on it. An
+// outage therefore costs the service the same for any number of calls.
+type route struct {
+	index    int
+	endpoint string
+	turn     chan struct{}
+
+	conn     *conn     // nil until the route is used, and after its conn has been discarded
+	working  bool      // the latest attempt on conn was answered
+	failures int       // in a row
+	resume   time.Time // when the next attempt may be sent after a failure
 }
 
-// connectNetwork returns a network with a working route. ctx limits only this call.
-func connectNetwork(ctx context.Context, cfg Config, probe func(*conn, context.Context) error) (*network, error) {
-	n := &network{log: cfg.Logger}
-	n.ctx, n.cancel = context.WithCancel(context.Background())
-	n.dialer = newDialer(n.ctx, cfg, func(c *conn, ctx context.Context) error {
-		sent := time.Now()
-		err := probe(c, ctx)
-		if err == nil {
-			n.measure(time.Since(sent))
-		}
-		return err
-	})
-	c, err := n.dialer.search(ctx, 0, nil, 0)
-	if err != nil {
-		n.close()
-		return nil, err
+func newNetwork(ctx context.Context, cfg Config, resolver *resolve.Dialer) *network {
+	n := &network{
+		ctx:       ctx,
+		endpoints: slices.Clone(cfg.Endpoints),
+		resolver:  resolver,
+		log:       cfg.Logger,
+		verifying: make(chan struct{}, 1),
+		cfg:       cfg,
+		failures:  make(map[string]error),
 	}
-	n.route = c.route
-	n.selected = time.Now()
-	n.responded = n.selected
-	return n, nil
+	n.cfg.Endpoints = n.endpoints
+	for _, endpoint := range n.endpoints {
+		prefetch(cfg, endpoint, resolver)
+	}
+	shuffled := rand.Perm(len(n.endpoints)) // so that a fleet spreads over the members
+	for i := range max(2*len(shuffled), minRoutes) {
+		endpoint := n.endpoints[shuffled[i%len(shuffled)]]
+		n.routes = append(n.routes, &route{index: i, endpoint: endpoint, turn: make(chan struct{}, 1)})
+	}
+	n.current = n.routes[0]
+	return n
 }
 
+// close closes all conns. The network's context must be done.
 func (n *network) close() {
 	n.mu.Lock()
-	n.cancel()
-	n.mu.Unlock()
-	n.searching.Wait()
-	n.dialer.close()
+	defer n.mu.Unlock()
+	for _, r := range n.routes {
+		r.discard()
+	}
 }
 
-// await returns the conn to use, after waiting for any search in progress. If verify is set and the
-// route has not responded within maxSilence, await starts a search itself. It fails if ctx is done
-// or the endpoints reject the client.
-func (n *network) await(ctx context.Context, verify bool) (*conn, error) {
-	n.mu.Lock()
-	if verify && time.Since(n.responded) > maxSilence {
-		n.startSearch(n.route)
+// discard closes the route's conn, if it has one. The caller must hold the network's mutex.
+func (r *route) discard() {
+	if r.conn != nil {
+		r.conn.close()
 	}
-	s := n.search
-	if s != nil {
-		s.waiters++
-	}
-	n.mu.Unlock()
-
-	if s != nil {
-		if err := n.wait(ctx, s); err != nil {
-			return nil, err
-		}
-	}
-	return n.conn(), nil
+	r.conn = nil
+	r.working = false
 }
 
-// conn returns the conn of the current route.
-func (n *network) conn() *conn {
-	n.mu.Lock()
-	route := n.route
-	n.mu.Unlock()
-	c, _ := n.dialer.conn(route)
-	return c
-}
-
-// wait waits for the end of a search that counts the caller as a waiter, and returns its rejection.
-func (n *network) wait(ctx context.Context, s *search) error {
-	select {
-	case <-s.ctx.Done():
-	case <-ctx.Done():
-	}
-
+// conn returns the conn of a route. A new one picks up rotated credentials.
+func (n *network) conn(r *route) *conn {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	s.waiters--
-	if s == n.search {
-		s.idle.Reset(idleSearch)
+	if r.conn != nil {
+		return r.conn
 	}
-	if ctx.Err() != nil {
-		return contextError(ctx)
+	if n.reload && n.cfg.Reload != nil {
+		reloaded := n.cfg
+		reloaded.TLS, reloaded.APIKey = n.cfg.Reload()
+		if reloaded.validate() == nil {
+			n.cfg = reloaded
+		}
 	}
-	return s.rejection
+	n.reload = true
+	r.conn = newConn(n.ctx, n.cfg, r.endpoint, n.resolver)
+	r.conn.route = r
+	return r.conn
 }
 
-// outage describes the failures of the search in progress. It returns "" if there is none.
+// try sends an idempotent request on a route. While the member answers that it has no leader, try
+// stays with it and sends the request again, because the other members have none either. It gives up
+// if the route fails in any other way, or is discarded.
+func (n *network) try(ctx context.Context, r *route, req *pb.Request) (reply, error) {
+	began := time.Now()
+	c := n.conn(r)
+	ctx, cancel := withCancelOf(ctx, c.closed)
+	defer cancel()
+	for {
+		hasTurn := false
+		if working, _ := n.state(r); !working {
+			req = withoutParking(req)
+			hasTurn = n.awaitTurn(ctx, r)
+		}
+		result, err := c.attempt(ctx, req)
+		if !errors.Is(ctx.Err(), context.Canceled) {
+			n.report(c, began, err)
+		}
+		if hasTurn {
+			<-r.turn
+		}
+		if !isLeaderless(err) {
+			return result, err
+		}
+	}
+}
+
+// awaitTurn waits until ctx is done, the route works, or it is the caller's turn to try it. Only in
+// the last case does it return true, and the caller must then receive from r.turn.
+func (n *network) awaitTurn(ctx context.Context, r *route) bool {
+	select {
+	case r.turn <- struct{}{}:
+	case <-ctx.Done():
+		return false
+	}
+	if working, resume := n.state(r); !working && sleep(ctx, time.Until(resume)) {
+		return true
+	}
+	<-r.turn
+	return false
+}
+
+func (n *network) state(r *route) (working bool, resume time.Time) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return r.working, r.resume
+}
+
+// report records the result of an attempt that began at the given time.
+func (n *network) report(c *conn, began time.Time, err error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	r := c.route
+	if r.conn != c {
+		return
+	}
+	if needsFailover(err) {
+		n.fail(r, err)
+		return
+	}
+	r.working = true
+	r.failures = 0
+	if latency := c.latency(); latency > 0 && (latency < n.latency || n.latency == 0) {
+		n.latency = latency
+	}
+
+	if r != n.current {
+		// Switching cancels the attempts on the current route, and they may yet succeed if that
+		// route has answered others meanwhile, or if this one has only refused.
+		if n.responded.After(began) || isRefusal(err) {
+			return
+		}
+		if !n.responded.IsZero() {
+			n.log.Info("reconnected to the lock service", "endpoint", r.endpoint, "previous", n.current.endpoint)
+		}
+		n.current.discard()
+		n.current = r
+	}
+	n.responded = time.Now()
+	n.abandoned = 0
+	clear(n.failures)
+}
+
+// fail records that an attempt on a route has failed. The caller must hold mu.
+func (n *network) fail(r *route, err error) {
+	if !errors.Is(err, context.DeadlineExceeded) {
+		n.failures[r.endpoint] = err
+	}
+	r.working = false
+	if !time.Now().Before(r.resume) { // attempts that fail together count once
+		r.failures++
+		r.resume = time.Now().Add(backoff(r.failures))
+	}
+	// The current conn stays until another has won. A proxy may have objected to only this request,
+	// and the attempts of other calls must not be canceled for that.
+	if r != n.current && !isLeaderless(err) {
+		r.discard()
+	}
+}
+
+// reportSilence records that a route has not answered in time.
+func (n *network) reportSilence(r *route) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if _, known := n.failures[r.endpoint]; !known {
+		n.failures[r.endpoint] = nil
+	}
+}
+
+// reportAbandoned records that a caller has given up after waiting since began.
+func (n *network) reportAbandoned(began time.Time) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if time.Since(began) >= minRetryAfter && !n.responded.After(began) {
+		n.abandoned++
+	}
+}
+
+// start returns the current route, and how many calls have given up on it.
+func (n *network) start() (current *route, abandoned int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.current, n.abandoned
+}
+
+// verified returns the current conn if it has answered within maxSilence, and otherwise nil.
+func (n *network) verified() *conn {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if !n.current.working || time.Since(n.responded) > maxSilence {
+		return nil
+	}
+	return n.current.conn
+}
+
+// minLatency returns the time of the fastest response so far, or 0 if there has been none. It shows
+// how far away the service is.
+func (n *network) minLatency() time.Duration {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.latency
+}
+
+// connectTime returns how long a healthy member needs to answer on a new route: a round trip each
+// for TCP, TLS and the request, and the time to replace one lost packet.
+func (n *network) connectTime() time.Duration { return 3*n.minLatency() + retransmitTimeout }
+
+// outage says for each endpoint why it has not answered. It returns "" if there is no outage.
 func (n *network) outage() string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.search == nil {
+	if len(n.failures) == 0 && n.current.working {
 		return ""
 	}
-	return n.dialer.describeFailures()
+	return describeEndpoints(n.endpoints, n.failures, n.resolver)
 }
 
-// failed reports that an attempt, sent over c at the given time, has failed. The failure may have
-// been the leader's, so the search begins with the same route.
-func (n *network) failed(c *conn, sent time.Time) { n.failOver(c, sent, c.route) }
-
-// slow reports that an attempt, sent over c at the given time, has no response yet.
-func (n *network) slow(c *conn, sent time.Time) { n.failOver(c, sent, c.route+1) }
-
-// failOver starts a search with the route first, unless the attempt was sent before the last search
-// ended.
-func (n *network) failOver(c *conn, sent time.Time, first int) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if c.route == n.route && !sent.Before(n.selected) {
-		n.startSearch(first)
-	}
-}
-
-// startSearch starts a search unless one is in progress. The caller must hold mu.
-func (n *network) startSearch(first int) {
-	if n.search != nil || n.ctx.Err() != nil {
-		return
-	}
-	s := new(search)
-	s.ctx, s.cancel = context.WithCancel(n.ctx)
-	s.idle = time.AfterFunc(idleSearch, func() { n.abandon(s) })
-	n.search = s
-	n.searching.Go(func() {
-		winner, err := n.dialer.search(s.ctx, first, n.conn(), n.patience())
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		switch {
-		case s != n.search:
-			return
-		case err != nil:
-			s.rejection = err
-			n.endSearch()
-		default:
-			n.use(winner)
+// describeEndpoints says for each endpoint why it has not answered.
+func describeEndpoints(endpoints []string, failures map[string]error, resolver *resolve.Dialer) string {
+	var texts []string
+	for _, endpoint := range endpoints {
+		text := "no response, or no leader"
+		if err := failures[endpoint]; err != nil {
+			text = err.Error()
+		} else if err := resolver.Problem(endpoint); err != nil {
+			text = err.Error()
 		}
-	})
-}
-
-// abandon ends a search unless a request is waiting for it.
-func (n *network) abandon(s *search) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if s == n.search && s.waiters == 0 {
-		n.log.Warn("cannot reach the lock service; the next request will try again",
-			"error", n.dialer.describeFailures())
-		n.endSearch()
+		texts = append(texts, endpoint+": "+text)
 	}
-}
-
-// endSearch ends the search in progress. The caller must hold mu.
-func (n *network) endSearch() {
-	n.search.idle.Stop()
-	n.search.cancel()
-	n.search = nil
-}
-
-// use ends the search in progress with a conn that has responded. The caller must hold mu.
-func (n *network) use(c *conn) {
-	if c.route != n.route {
-		previous, _ := n.dialer.conn(n.route)
-		n.log.Info("reconnected to the lock service", "endpoint", c.url, "previous", previous.url)
-		n.dialer.discard(previous) // so that its backlog is not sent over both
-	}
-	n.route = c.route
-	n.selected = time.Now()
-	n.responded = n.selected
-	n.endSearch()
-}
-
-// patience returns how much longer than usual an attempt should wait for its response, because the
-// service has been slow. Another attempt or another member would then only add to the load.
-func (n *network) patience() time.Duration {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return 2 * n.latency
-}
-
-// measure records how long the service has needed for a response.
-func (n *network) measure(latency time.Duration) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.latency = max(latency, n.latency/2)
-}
-
-// succeeded reports that the service has answered a request over c.
-func (n *network) succeeded(c *conn) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if c.route != n.route || c.closed.Err() != nil {
-		return
-	}
-	n.responded = time.Now()
-	if n.search != nil {
-		n.use(c)
-	}
-}
-
-// respondedSince reports whether the current route has responded to any request after t.
-func (n *network) respondedSince(t time.Time) bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.responded.After(t)
-}
-
-// roundTrip sends req over c once, and fails over if the result calls for it.
-func (n *network) roundTrip(ctx context.Context, c *conn, req *pb.Request) (*pb.Response, error) {
-	sent := time.Now()
-	resp, err := c.roundTrip(ctx, req)
-	rejection := resp.GetError()
-	switch {
-	case err != nil && ctx.Err() != nil:
-		// The caller gave up. Fail over if the attempt was slow, or callers whose timeouts are
-		// shorter than the retry interval would never leave a frozen member.
-		if !mayPark(req) && time.Since(sent) >= minRetryAfter && !n.respondedSince(sent) {
-			n.slow(c, sent)
-		}
-	case err != nil, rejection != nil && needsFailover(rejection):
-		n.failed(c, sent)
-	case rejection == nil:
-		n.succeeded(c)
-		if !mayPark(req) {
-			n.measure(time.Since(sent))
-		}
-	}
-	return resp, err
-}
-
-// mayPark reports whether a healthy server may delay its response to req.
-func mayPark(req *pb.Request) bool {
-	if acquire := req.GetAcquire(); acquire != nil {
-		return !acquire.NoWait
-	}
-	return req.GetListEvents().GetPollTimeout() != nil
+	return strings.Join(texts, "; ")
 }

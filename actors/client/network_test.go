@@ -38,11 +38,11 @@ func TestResultOfAFailedAttempt(t *testing.T) {
 	for name, test := range map[string]struct {
 		failure     http.HandlerFunc
 		read, write error
-		search      bool
+		moves       bool
 	}{
 		"disconnection":   {disconnect, nil, ErrOutcomeUnknown, true},
-		"not logged":      {answerReason(pb.Reason_REASON_NOT_LOGGED), nil, nil, true},
-		"outcome unknown": {answerReason(pb.Reason_REASON_OUTCOME_UNKNOWN), nil, ErrOutcomeUnknown, true},
+		"not logged":      {answerReason(pb.Reason_REASON_NOT_LOGGED), nil, nil, false},
+		"outcome unknown": {answerReason(pb.Reason_REASON_OUTCOME_UNKNOWN), nil, ErrOutcomeUnknown, false},
 		"stopped":         {answerReason(pb.Reason_REASON_STOPPED), nil, ErrOutcomeUnknown, true},
 		"unauthenticated": {answerReason(pb.Reason_REASON_UNAUTHENTICATED), nil, nil, true},
 		"denied":          {denied, ErrPermissionDenied, ErrPermissionDenied, false},
@@ -57,13 +57,15 @@ func TestResultOfAFailedAttempt(t *testing.T) {
 			withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
 				members[0].once("GetLock", test.failure)
 				wantResult(t, getLock(t.Context(), c), test.read)
-				if searched := len(members[0].calls(probeRPC)) > 1; searched != test.search {
-					t.Errorf("searched = %t, want %t", searched, test.search)
+				if moved := len(members[1].calls("GetLock")) > 0; moved != test.moves {
+					t.Errorf("moved = %t, want %t", moved, test.moves)
 				}
+				members[0].wantCalls(t, "elsewhere", "[]")
+			})
+			withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
 				members[0].once("Write", test.failure)
 				wantResult(t, write(t.Context(), c), test.write)
-				members[0].wantCalls(t, "elsewhere", "[]")
-				members[1].wantCalls(t, probeRPC, "[]") // the failure may have been the leader's
+				members[1].wantCalls(t, dials, "[]") // the probe has shown that the member still works
 			})
 		})
 	}
@@ -86,13 +88,14 @@ func TestSlowMemberIsLeftForTheNext(t *testing.T) {
 
 func TestCloseLeavesNoConnection(t *testing.T) {
 	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+		late := c.network.verified()
 		wantResult(t, c.Close(), nil)
 		synctest.Wait()
 		if n := members[0].conns.Load(); n != 0 {
 			t.Errorf("%d connections are left", n)
 		}
 
-		_ = c.network.conn().probe(t.Context()) // a call that began just before Close
+		_, _ = late.roundTrip(t.Context(), probeRequest) // a call that began just before Close
 		synctest.Wait()
 		if n := members[0].conns.Load(); n != 0 {
 			t.Errorf("a late call has left %d connections", n)
@@ -105,7 +108,7 @@ func TestRejectionOfEveryProbeReachesTheCaller(t *testing.T) {
 		for _, m := range members {
 			m.on(probeRPC, answerStatus(http.StatusUnauthorized))
 		}
-		time.Sleep(time.Minute) // so that these calls begin with a search
+		time.Sleep(time.Minute) // so that these calls begin with a probe
 		ctx := within(t, time.Hour)
 		wantResult(t, write(ctx, c), ErrPermissionDenied)
 		wantResult(t, c.Admin(ctx, transferLeader), ErrPermissionDenied)
@@ -116,29 +119,26 @@ func TestRejectionOfEveryProbeReachesTheCaller(t *testing.T) {
 func TestWriteIsNotResentAfterAFailover(t *testing.T) {
 	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
 		members[0].on("Write", answerAfter(5*time.Second))
-		time.AfterFunc(time.Second, func() { c.network.slow(c.network.conn(), time.Now()) })
+		members[0].on("GetLock", answerAfter(never))
+		go getLock(t.Context(), c)
 		wantResult(t, write(t.Context(), c), nil)
-		members[1].wantCalls(t, probeRPC, "[1s]")
+		members[1].wantCalls(t, "GetLock", "[2s]")
 		members[1].wantCalls(t, "Write", "[]")
 	})
 }
 
 func TestKeepAliveIsRepeatedOnTheOnlyMemberLeft(t *testing.T) {
-	for name, test := range map[string]struct{ keepAlive, probe http.HandlerFunc }{
-		"after a search has confirmed it": {answerAfter(never), nil},
-		"after a failure during a search": {answerStatus(http.StatusBadGateway), answerAfter(never)},
+	for name, first := range map[string]http.HandlerFunc{
+		"silence": answerAfter(never),
+		"failure": answerStatus(http.StatusBadGateway),
 	} {
 		t.Run(name, func(t *testing.T) {
 			withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
-				members[0].once("KeepAlive", test.keepAlive)
-				members[0].on(probeRPC, test.probe)
+				members[0].once("KeepAlive", first)
 				members[1].down.Store(true)
 				members[2].down.Store(true)
-				members[0].on("Batch", answerAfter(never)) // a retry is batched if it overlaps the first attempt
-				_, _ = c.KeepAlive(within(t, 2*time.Second+1), "id", 0)
-				if n := len(members[0].calls("KeepAlive")) + len(members[0].calls("Batch")); n != 2 {
-					t.Errorf("the member got %d keepalives, want 2", n)
-				}
+				_, err := c.KeepAlive(within(t, 2100*time.Millisecond), "id", 0)
+				wantResult(t, err, nil)
 			})
 		})
 	}
@@ -148,37 +148,25 @@ func TestKeepAliveIsRepeatedOnTheOnlyMemberLeft(t *testing.T) {
 func TestSlowKeepAliveKeepsItsOnlyConnection(t *testing.T) {
 	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
 		for _, m := range members {
-			m.on(probeRPC, answerAfter(never))
+			m.dark.Store(true)
 		}
 		members[0].once("KeepAlive", answerAfter(9*time.Second))
 		_, err := c.KeepAlive(within(t, time.Minute), "id", 0)
 		wantResult(t, err, nil)
-		members[0].wantCalls(t, probeRPC, "[0s]")
-
-		members[0].down.Store(true)
 		_, err = c.KeepAlive(within(t, time.Second), "id", 0)
 		wantResult(t, err, nil)
 	})
 }
 
-func TestStuckConnectionIsReplacedIfTheOtherMembersAreSilent(t *testing.T) {
-	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
-		members[0].once("GetLock", answerAfter(never))
-		members[1].on(probeRPC, answerAfter(never))
-		members[2].on(probeRPC, answerAfter(never))
-		wantResult(t, getLock(within(t, 20*time.Second), c), nil)
-	})
-}
-
 func TestRetryOnASlowServiceGetsTimeToFinish(t *testing.T) {
 	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
-		c.network.measure(time.Minute)
 		members[0].on("OpenSession", answerAfter(never))
+		members[2].on("OpenSession", answerAfter(never))
 		members[1].on("OpenSession", answerAfter(4*time.Second))
 		open := &pb.Request{Op: &pb.Request_OpenSession{OpenSession: new(pb.OpenSessionRequest)}}
 		_, err := c.newCall(t.Context(), open, minRetryAfter).run(within(t, time.Minute))
 		wantResult(t, err, nil)
-		members[1].wantCalls(t, "OpenSession", "[6.25s]")
+		members[1].wantCalls(t, "OpenSession", "[250ms]")
 	})
 }
 
@@ -204,14 +192,16 @@ func TestStallDuringAKeepAliveIsNamed(t *testing.T) {
 
 func TestRejectedClientIsRetriedForFifteenSeconds(t *testing.T) {
 	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
-		members[0].on("GetLock", answerStatus(http.StatusUnauthorized))
+		for _, m := range members {
+			m.on("GetLock", answerStatus(http.StatusUnauthorized))
+		}
 		err := getLock(within(t, time.Second), c)
 		wantResult(t, err, context.DeadlineExceeded)
 		wantResult(t, err, ErrPermissionDenied)
 
 		start := time.Now()
 		wantResult(t, getLock(within(t, time.Minute), c), ErrPermissionDenied)
-		if took := time.Since(start); took < 15*time.Second || took > 15*time.Second+maxBackoff {
+		if took := time.Since(start); took < 15*time.Second || took > 16*time.Second {
 			t.Errorf("the call failed after %v", took)
 		}
 	})
@@ -219,13 +209,12 @@ func TestRejectedClientIsRetriedForFifteenSeconds(t *testing.T) {
 
 func TestTimeoutNamesTheFailureOfEachMember(t *testing.T) {
 	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
-		members[0].on("GetLock", answerStatus(http.StatusBadGateway))
-		members[0].on(probeRPC, answerReason(pb.Reason_REASON_NOT_LOGGED))
+		members[0].on("GetLock", answerReason(pb.Reason_REASON_NOT_LOGGED))
 		members[1].down.Store(true)
-		members[2].on(probeRPC, answerAfter(never))
+		members[2].on("GetLock", answerAfter(never))
 		message := fmt.Sprint(getLock(within(t, time.Minute), c))
 		for route, want := range []string{"injected", "connection refused", "no response, or no leader"} {
-			want = threeMembers.Endpoints[c.network.dialer.endpoint(route)] + ": " + want
+			want = c.network.routes[route].endpoint + ": " + want
 			if !strings.Contains(message, want) {
 				t.Errorf("%q does not contain %q", message, want)
 			}
@@ -259,98 +248,15 @@ func TestWriteIsRetriedIfItGotNoConnection(t *testing.T) {
 	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
 		synctest.Wait()
 		members[0].down.Store(true)
-		c.network.conn().http.CloseIdleConnections()
+		c.network.verified().http.CloseIdleConnections()
 		wantResult(t, write(t.Context(), c), nil)
 	})
 }
 
-func TestWriteTimeoutIgnoresLatency(t *testing.T) {
+func TestSlowWriteIsGivenUp(t *testing.T) {
 	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
-		c.network.measure(time.Second)
 		members[0].on("Write", answerAfter(11*time.Second))
 		wantResult(t, write(t.Context(), c), ErrOutcomeUnknown)
-	})
-}
-
-func TestOnlyImmediateRequestsShowThatAMemberIsSlow(t *testing.T) {
-	acquire := func(noWait bool) *pb.Request {
-		return &pb.Request{Op: &pb.Request_Acquire{Acquire: &pb.AcquireRequest{NoWait: noWait}}}
-	}
-	listEvents := func(poll *durationpb.Duration) *pb.Request {
-		return &pb.Request{Op: &pb.Request_ListEvents{ListEvents: &pb.ListEventsRequest{PollTimeout: poll}}}
-	}
-	for name, test := range map[string]struct {
-		req             *pb.Request
-		limit           time.Duration
-		measured, moves bool
-	}{
-		"NoWait":        {acquire(true), 250 * time.Millisecond, true, true},
-		"short timeout": {acquire(true), 249 * time.Millisecond, true, false},
-		"acquire":       {acquire(false), time.Minute, false, false},
-		"revision":      {listEvents(nil), time.Minute, true, true},
-		"watch":         {listEvents(durationpb.New(time.Hour)), time.Minute, false, false},
-	} {
-		t.Run(name, func(t *testing.T) {
-			withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
-				n := c.network
-				send := func(limit, latency time.Duration) {
-					members[0].on("Acquire", answerAfter(latency))
-					members[0].on("ListEvents", answerAfter(latency))
-					_, _ = n.roundTrip(within(t, limit), n.conn(), test.req)
-					synctest.Wait()
-				}
-				send(never, time.Second)
-				if measured := n.patience() == 2*time.Second; measured != test.measured {
-					t.Errorf("the patience is %v", n.patience())
-				}
-				send(test.limit, never)
-				if moved := n.conn().route == 1; moved != test.moves {
-					t.Errorf("moved = %t, want %t", moved, test.moves)
-				}
-			})
-		})
-	}
-}
-
-func TestOldAttemptsDoNotAffectTheSearch(t *testing.T) {
-	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
-		n := c.network
-		first := n.conn()
-		sent := time.Now()
-		time.Sleep(time.Second)
-		n.failed(first, sent)
-		synctest.Wait()
-		n.failed(first, sent) // that search has dealt with it
-		members[0].wantCalls(t, probeRPC, "[0s 1s]")
-
-		n.slow(first, time.Now())
-		synctest.Wait()
-		n.slow(first, time.Now()) // the client has left that member
-		members[1].wantCalls(t, probeRPC, "[1s]")
-
-		members[2].on(probeRPC, answerAfter(100*time.Millisecond))
-		n.slow(n.conn(), time.Now())
-		synctest.Wait()
-		n.succeeded(first)
-		if next, err := n.await(t.Context(), false); err != nil || next.route != 2 {
-			t.Errorf("got route %d and error %v, want the result of the search", next.route, err)
-		}
-	})
-}
-
-func TestCallerWithShortTimeoutsKeepsTheSearchGoing(t *testing.T) {
-	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
-		for _, m := range members {
-			m.on(probeRPC, answerAfter(9*time.Second))
-		}
-		c.network.slow(c.network.conn(), time.Now())
-		for getLock(within(t, time.Millisecond), c) != nil {
-			time.Sleep(3499 * time.Millisecond)
-		}
-		members[1].wantCalls(t, "GetLock", "[10.5s]")
-		if got := c.network.patience(); got != 9*time.Second {
-			t.Errorf("the patience after a slow probe and a fast call is %v", got)
-		}
 	})
 }
 
@@ -383,7 +289,9 @@ func TestDialedSessionsSpreadTheirKeepAlives(t *testing.T) {
 func TestProbeNeedsNoPermission(t *testing.T) {
 	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
 		members[0].on(probeRPC, answerReason(pb.Reason_REASON_PERMISSION_DENIED))
-		wantResult(t, c.network.conn().probe(t.Context()), nil)
+		time.Sleep(time.Minute)
+		wantResult(t, write(t.Context(), c), nil)
+		members[0].wantCalls(t, probeRPC, "[0s 1m0s]")
 	})
 }
 
@@ -398,20 +306,6 @@ func TestOversizedResponseIsRejected(t *testing.T) {
 		})
 		wantResult(t, getLock(t.Context(), c), ErrLimitExceeded)
 	})
-}
-
-func TestDialedKeepAliveLeavesTimeForAnotherMember(t *testing.T) {
-	for ttl, want := range map[time.Duration]time.Duration{
-		300 * time.Millisecond: 100 * time.Millisecond,
-		6 * time.Second:        750 * time.Millisecond,
-		15 * time.Second:       3 * time.Second,
-		time.Hour:              3 * time.Second,
-	} {
-		s := &Session{client: &Client{network: new(network)}, ttl: ttl}
-		if got := s.keepAliveRetryAfter(); got != want {
-			t.Errorf("with a TTL of %v, a keepalive gets %v, want %v", ttl, got, want)
-		}
-	}
 }
 
 // lkactor run stops a job once a keepalive is a third of the TTL late. It promises to survive an
@@ -436,7 +330,6 @@ func TestDialedKeepAliveOutlastsAnOutageOfAQuarterOfTheTTL(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
 				for _, m := range members {
-					m.on("Batch", answerBatch) // a retry is batched if it overlaps the first attempt
 					outage(m)
 					time.AfterFunc(ttl/4, func() {
 						m.down.Store(false)

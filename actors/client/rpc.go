@@ -117,6 +117,9 @@ func rpcError(err error) error {
 	if rejection := rejectionOf(err); rejection != nil {
 		return rejectedError{rejection}
 	}
+	if notSent, ok := errors.AsType[notSentError](err); ok {
+		return notSent // without Connect's prefix
+	}
 	return err
 }
 
@@ -133,6 +136,21 @@ func needsFailover(err error) bool {
 	}
 	return false
 }
+
+// isLeaderless reports whether err comes from a member that could not reach a leader.
+func isLeaderless(err error) bool {
+	reason := reasonOf(err)
+	return needsFailover(err) && (reason == pb.Reason_REASON_NOT_LOGGED || reason == pb.Reason_REASON_OUTCOME_UNKNOWN)
+}
+
+// hadNoEffect reports whether err proves that the service has not acted on a request (A3).
+func hadNoEffect(err error) bool {
+	_, notSent := errors.AsType[notSentError](err)
+	return notSent || reasonOf(err) == pb.Reason_REASON_NOT_LOGGED
+}
+
+// isRefusal reports whether a working service has turned a request away because it is busy.
+func isRefusal(err error) bool { return isOverload(err) || retryAfterOf(err) > 0 }
 
 // isClientRejected reports whether an endpoint rejected the client without examining the request.
 // That is usually a misconfiguration, but also happens while credentials rotate or a proxy reloads.

@@ -76,6 +76,7 @@ func (c *Client) NewSession(ctx context.Context, name string, opts ...SessionOpt
 	if err := s.start(r); err != nil {
 		return nil, fmt.Errorf("open session %q: %w", name, err)
 	}
+	s.warnIfTooFar()
 	return s, nil
 }
 

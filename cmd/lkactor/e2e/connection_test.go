@@ -55,6 +55,18 @@ func TestWaitAndConnectTimeoutAreSeparate(t *testing.T) {
 	sh.await("lkactor run --lock a --connect-timeout 1s --wait 2s -- true || echo $?", `(?s)is locked.*\n75\n`)
 }
 
+func TestRunWarnsIfItsTTLIsTooShortForTheLatency(t *testing.T) {
+	sh, address := newServer(t)
+	far := newGateway(t, address, func(http.ResponseWriter, *http.Request) bool {
+		time.Sleep(100 * time.Millisecond)
+		return true
+	})
+	far.Start()
+	run := "lkactor run --server " + far.Listener.Addr().String() + " --lock a"
+	sh.run(run+" --ttl 9s -- true", 0, `^lkactor: the TTL is too short .* \(.*s\), .* use --ttl \d+s or more\n$`)
+	sh.run(run+" --ttl 1m -- true", 0, "^$")
+}
+
 func writeRejection(w http.ResponseWriter, r *http.Request, code connect.Code, rejection *pb.Error) {
 	detail, _ := connect.NewErrorDetail(rejection)
 	err := connect.NewError(code, rejection)

@@ -5,8 +5,10 @@ package run
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client"
@@ -30,6 +32,7 @@ func (f *lockFlags) acquire(
 		return nil, err
 	}
 
+	checkTTL := sync.OnceFunc(func() { f.warnIfTooFar(c, stderr) })
 	var session *client.Session
 	for {
 		var err error
@@ -38,6 +41,7 @@ func (f *lockFlags) acquire(
 			if err != nil {
 				return nil, err
 			}
+			checkTTL()
 		}
 
 		held := &heldLocks{session: session, locks: f.locks, ttl: ttl, clock: guard.NewConverter(ttl)}
@@ -52,6 +56,14 @@ func (f *lockFlags) acquire(
 		if !startOver {
 			return nil, err
 		}
+	}
+}
+
+// warnIfTooFar warns if --ttl is too short for the distance to the service.
+func (f *lockFlags) warnIfTooFar(c *client.Client, stderr io.Writer) {
+	if safe, latency := c.SafeTTL(); f.ttl < safe {
+		cli.PrintLine(stderr, fmt.Sprintf("lkactor: the TTL is too short for the latency of the lock service (%v), "+
+			"so a failover can stop this job; use --ttl %v or more", latency, safe))
 	}
 }
 

@@ -1,0 +1,161 @@
+package client
+
+import (
+	"context"
+	"slices"
+	"time"
+)
+
+// A race chooses the routes for the attempts of one call. The call's mutex guards it.
+//
+// The first attempt takes the current route. If that fails, the next attempt takes the next route.
+// If it is only slow, it keeps running beside the next, because the whole cluster may be slow, and
+// the oldest attempt is then the closest to an answer. New connections are what a slow cluster can
+// least afford, so the intervals double. With three members, of which A is the current one:
+//
+//	A   ---------------------------------------------------------------->
+//	B   |-- retry interval --|------------------------------------------>
+//	A'                       |- t -|------------------------------------>
+//	C                              |--- 2t ---|------------------------->
+//
+// t is the network's connectTime. A' is a new connection to A. It comes early because A is the only
+// member that is known to be reachable, and a firewall may just have dropped its connection.
+type race struct {
+	network  *network
+	origin   *route // the current route, as the race last saw it
+	position int    // of the next route in the order from origin
+	repeat   bool   // the next attempt takes the same route as the latest
+	latest   *route
+	running  []*route
+	failures map[string]error // by endpoint
+}
+
+// minority returns how many members of the cluster can fail, but at least 1.
+func (n *network) minority() int { return max(1, (len(n.endpoints)-1)/2) }
+
+// routeAt returns the route at a position in the order of a race. That is the order of the ring,
+// except that the second route to origin's endpoint follows the first minority.
+func (n *network) routeAt(origin *route, position int) *route {
+	offset := position % len(n.routes)
+	early := n.minority() + 1
+	second := max(len(n.endpoints), early)
+	switch {
+	case offset == early:
+		offset = second
+	case offset > early && offset <= second:
+		offset--
+	}
+	return n.routes[(origin.index+offset)%len(n.routes)]
+}
+
+// next returns the route for the next attempt, and how long to wait for an answer before another
+// route is added. retryAfter is that time for an attempt that runs alone.
+func (r *race) next(retryAfter time.Duration) (*route, time.Duration) {
+	n := r.network
+	current, abandoned := n.start()
+	isFirst := r.origin == nil
+	if current != r.origin {
+		r.origin = current
+		r.position = 0
+		r.repeat = false
+	}
+	if !r.repeat {
+		if slices.Contains(r.running, r.latest) {
+			n.reportSilence(r.latest)
+		}
+		r.latest = r.advance()
+	}
+	r.repeat = false
+	r.running = append(r.running, r.latest)
+
+	// Callers whose timeouts are shorter than the retry interval would never leave a silent route.
+	// Once one has given up, each race begins with a second route, and each time with another.
+	if isFirst && abandoned > 0 {
+		r.position = 1 + (abandoned-1)%(len(n.routes)-1)
+		return r.latest, 0
+	}
+	switch others := len(r.running) - 1; {
+	case others == 0:
+		return r.latest, retryAfter
+	case others < n.minority():
+		// In a larger cluster, several members can fail together. One more than those must be tried.
+		return r.latest, 0
+	default:
+		return r.latest, min(n.connectTime()<<min(others-n.minority(), maxDoublings), attemptTimeout)
+	}
+}
+
+// advance returns the next route that has no running attempt, if there is one.
+func (r *race) advance() (next *route) {
+	for range r.network.routes {
+		next = r.network.routeAt(r.origin, r.position)
+		r.position++
+		if !slices.Contains(r.running, next) {
+			break
+		}
+	}
+	return next
+}
+
+// finish records the result of an attempt.
+func (r *race) finish(used *route, err error) {
+	i := slices.Index(r.running, used)
+	r.running = slices.Delete(r.running, i, i+1)
+	if err == nil {
+		return
+	}
+	if r.failures == nil {
+		r.failures = make(map[string]error)
+	}
+	r.failures[used.endpoint] = err
+}
+
+// triedAll reports whether every endpoint has had an attempt.
+func (r *race) triedAll() bool {
+	for _, endpoint := range r.network.endpoints {
+		isRunning := slices.ContainsFunc(r.running, func(other *route) bool { return other.endpoint == endpoint })
+		if r.failures[endpoint] == nil && !isRunning {
+			return false
+		}
+	}
+	return true
+}
+
+// mostReject reports whether most endpoints have rejected the client. One member with a bad
+// certificate or an outdated auth file is no reason to fail.
+func mostReject(endpoints []string, failures map[string]error) bool {
+	rejections := 0
+	for _, endpoint := range endpoints {
+		if isClientRejected(failures[endpoint]) {
+			rejections++
+		}
+	}
+	return rejections > len(endpoints)/2
+}
+
+// verifiedConn returns a conn for a request that cannot be repeated, and so cannot be raced. If the
+// current one has not answered within maxSilence, it races a probe first.
+func (c *Client) verifiedConn(ctx context.Context) (*conn, error) {
+	n := c.network
+	if conn := n.verified(); conn != nil {
+		return conn, nil
+	}
+	select {
+	case n.verifying <- struct{}{}:
+		defer func() { <-n.verifying }()
+	case <-ctx.Done():
+		return nil, contextError(ctx)
+	}
+	for {
+		if conn := n.verified(); conn != nil {
+			return conn, nil
+		}
+		probe := c.newCall(c.ctx, probeRequest, n.connectTime())
+		probe.rejectionGrace = 0
+		_, err := probe.run(ctx)
+		// Any other rejection shows that the member works, for example that of a missing permission.
+		if err != nil && (probe.err == nil || needsFailover(probe.err)) {
+			return nil, err
+		}
+	}
+}

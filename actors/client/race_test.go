@@ -1,0 +1,463 @@
+package client
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/leasekeeper/lkactor/actors/internal/resolve"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+const ms = time.Millisecond
+
+var (
+	noLeader    = answerReason(pb.Reason_REASON_NOT_LOGGED)
+	tooBusy     = answerError(&pb.Error{Reason: pb.Reason_REASON_NOT_LOGGED, RetryAfter: durationpb.New(time.Minute)})
+	openRequest = &pb.Request{Op: &pb.Request_OpenSession{OpenSession: new(pb.OpenSessionRequest)}}
+)
+
+// keepAlive sends the keepalive of a session with the default TTL.
+func keepAlive(ctx context.Context, c *Client) (reply, error) {
+	s := &Session{client: c, ttl: defaultSessionTTL}
+	return c.newCall(c.ctx, s.keepAliveRequest(), s.keepAliveRetryAfter()).run(ctx)
+}
+
+// concurrently calls fn n times, one call per interval, and waits for them.
+func concurrently(n int, interval time.Duration, fn func()) {
+	var calls sync.WaitGroup
+	for range n {
+		calls.Go(fn)
+		time.Sleep(interval)
+	}
+	calls.Wait()
+}
+
+func TestFleetSpreadsOverEndpoints(t *testing.T) {
+	cfg := Config{Endpoints: []string{"127.0.0.1:1", "127.0.0.2:1", "127.0.0.3:1"}}
+	clients := make(map[string]int)
+	for range 900 {
+		clients[newNetwork(t.Context(), cfg, new(resolve.Dialer)).current.endpoint]++
+	}
+	for _, endpoint := range cfg.Endpoints {
+		if n := clients[endpoint]; n < 200 { // seven standard deviations below the mean
+			t.Errorf("%s has %d of 900 clients", endpoint, n)
+		}
+	}
+}
+
+// Each letter stands for a member. It passes, is frozen, refuses connections, rejects the client, or
+// is slow to pass.
+func TestResultOfDial(t *testing.T) {
+	const limit = 10 * time.Second
+	for _, test := range []struct {
+		members     string
+		limit       time.Duration
+		want        error
+		least, most time.Duration
+	}{
+		{"ccp", limit, nil, 0, 35 * ms},
+		{"rrp", limit, nil, 0, 35 * ms},
+		{"rrs", limit, nil, 900 * ms, 935 * ms},
+		{"fpf", limit, nil, time.Second, time.Second},
+		{"cfp", limit, nil, time.Second, 1100 * ms},
+		{"ffp", limit, nil, 4 * time.Second, 4 * time.Second},
+		{"rrr", limit, ErrPermissionDenied, 0, 35 * ms},
+		{"rrf", limit, ErrPermissionDenied, time.Second, 1100 * ms},
+		{"rrf", 500 * ms, ErrPermissionDenied, 500 * ms, 500 * ms},
+		{"rcc", limit, context.DeadlineExceeded, limit, limit},
+		{"rrcc", limit, context.DeadlineExceeded, limit, limit},
+	} {
+		t.Run(test.members, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFakeCluster(t, len(test.members))
+				for i, m := range f.members {
+					m.down.Store(test.members[i] == 'c')
+					m.on(anyRPC, map[byte]http.HandlerFunc{
+						'f': answerAfter(never),
+						'r': answerStatus(http.StatusUnauthorized),
+						's': answerAfter(900 * ms),
+					}[test.members[i]])
+				}
+				start := time.Now()
+				c, err := f.dial(within(t, test.limit))
+				if took := time.Since(start); !errors.Is(err, test.want) || took < test.least || took > test.most {
+					t.Errorf("got %v after %v, want %v after %v to %v", err, took, test.want, test.least, test.most)
+				}
+				if test.want != ErrPermissionDenied && errors.Is(err, ErrPermissionDenied) {
+					t.Errorf("a minority has caused %v", err)
+				}
+				if err == nil {
+					wantResult(t, getLock(within(t, time.Second), c), nil)
+					wantResult(t, c.Close(), nil)
+				}
+			})
+		})
+	}
+}
+
+// lkactor run stops its job unless a keepalive succeeds within a third of the TTL.
+func TestKeepAliveFindsAWayInTime(t *testing.T) {
+	for name, test := range map[string]struct {
+		size     int
+		distance time.Duration
+		dropped  bool  // the connection in use is silent
+		dark     []int // members
+		want     time.Duration
+	}{
+		"dark member":                    {3, 0, false, []int{0}, 3 * time.Second},
+		"dark member at 150 ms":          {3, 150 * ms, false, []int{0}, 2550 * ms},
+		"dark member at 300 ms":          {3, 300 * ms, false, []int{0}, 2775 * ms},
+		"two dark members of five":       {5, 300 * ms, false, []int{0, 1}, 2775 * ms},
+		"silent connection":              {1, 0, true, nil, 3 * time.Second},
+		"and dark members":               {3, 0, true, []int{1, 2}, 4 * time.Second},
+		"and dark members at 300 ms":     {3, 300 * ms, true, []int{1, 2}, 4675 * ms},
+		"and dark members, four of five": {5, 0, true, []int{1, 2, 3, 4}, 4 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFakeCluster(t, test.size)
+				for _, m := range f.members {
+					m.distance = test.distance
+				}
+				c := f.connect(t)
+				if test.dropped {
+					f.members[0].dropConns()
+				}
+				for _, i := range test.dark {
+					f.members[i].goDark()
+				}
+				start := time.Now()
+				r, err := keepAlive(within(t, defaultSessionTTL/3), c)
+				if took := time.Since(start); err != nil || took != test.want {
+					t.Errorf("got %v after %v, want a response after %v", err, took, test.want)
+				}
+				// The deadlines of the leases count from this time.
+				if age := time.Since(r.sent); age != 3*test.distance {
+					t.Errorf("the reply claims to have been sent %v ago", age)
+				}
+			})
+		})
+	}
+}
+
+func TestLateAnswerCountsFromItsOwnAttempt(t *testing.T) {
+	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+		for _, m := range members {
+			m.on(anyRPC, answerAfter(8*time.Second))
+		}
+		r, err := keepAlive(t.Context(), c)
+		if err != nil || !r.sent.Equal(members[0].start) {
+			t.Errorf("got %v, sent after %v", err, r.sent.Sub(members[0].start))
+		}
+	})
+}
+
+func TestDialedKeepAliveLeavesTimeForOtherRoutes(t *testing.T) {
+	for ttl, want := range map[time.Duration]time.Duration{
+		300 * ms:         100 * ms,
+		6 * time.Second:  750 * ms,
+		15 * time.Second: 3 * time.Second,
+		time.Hour:        3 * time.Second,
+	} {
+		s := &Session{client: &Client{network: new(network)}, ttl: ttl}
+		if got := s.keepAliveRetryAfter(); got != want {
+			t.Errorf("with a TTL of %v, a keepalive gets %v, want %v", ttl, got, want)
+		}
+	}
+}
+
+// A slow cluster costs each job few connections, and an election costs none. A slow response before
+// that is not taken for distance.
+func TestSlowKeepAliveAddsLittleLoad(t *testing.T) {
+	for silence, want := range map[time.Duration]int{2900 * ms: 0, 3900 * ms: 1, 5900 * ms: 2, 9900 * ms: 3} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFakeCluster(t, 3)
+			f.members[0].distance = ms
+			c := f.connect(t)
+			f.members[0].once("GetLock", answerAfter(1900*ms))
+			wantResult(t, getLock(t.Context(), c), nil)
+			for _, m := range f.members {
+				m.on(anyRPC, answerAfter(silence))
+			}
+			_, err := keepAlive(t.Context(), c)
+			if got := countCalls(f.members, dials) - 1; err != nil || got != want {
+				t.Errorf("a silence of %v: got %v and %d new connections, want %d", silence, err, got, want)
+			}
+		})
+	}
+}
+
+// Every client of a fleet dials a broken cluster at the same time.
+func TestBrokenMembersAreDialedRarely(t *testing.T) {
+	for name, test := range map[string]struct {
+		breaks      func(*fakeMember)
+		callers     int
+		least, most int // dials in a minute
+	}{
+		"refused":               {func(m *fakeMember) { m.down.Store(true) }, 1, 240, 400},
+		"refused, many callers": {func(m *fakeMember) { m.down.Store(true) }, 500, 240, 2000},
+		"frozen":                {func(m *fakeMember) { m.on(anyRPC, answerAfter(never)) }, 1, 6, 15},
+		"leaderless":            {func(m *fakeMember) { m.on(anyRPC, noLeader) }, 1, 5, 15},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+				synctest.Wait()
+				for _, m := range members {
+					test.breaks(m)
+				}
+				c.network.verified().http.CloseIdleConnections()
+				ctx := within(t, time.Minute)
+				concurrently(test.callers, ms, func() { _ = getLock(ctx, c) })
+				n := countCalls(members, dials)
+				if n < test.least || n > test.most {
+					t.Errorf("got %d dials, want %d to %d", n, test.least, test.most)
+				}
+
+				time.Sleep(time.Hour)
+				if idle := countCalls(members, dials) - n; idle > 0 {
+					t.Errorf("an idle client has dialed %d times", idle)
+				}
+				for _, m := range members {
+					m.down.Store(false)
+					m.on(anyRPC, nil)
+				}
+				wantResult(t, write(within(t, time.Second), c), nil)
+			})
+		})
+	}
+}
+
+func TestElectionCostsTheSameForAnyNumberOfCalls(t *testing.T) {
+	for _, reason := range []pb.Reason{pb.Reason_REASON_NOT_LOGGED, pb.Reason_REASON_OUTCOME_UNKNOWN} {
+		withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+			members[0].on(anyRPC, answerReason(reason))
+			time.AfterFunc(1500*ms, func() {
+				if n := countCalls(members, "GetLock"); n > 25 {
+					t.Errorf("the members got %d requests during the election", n)
+				}
+				members[0].on(anyRPC, nil)
+			})
+			concurrently(500, ms, func() { wantResult(t, getLock(within(t, 1800*ms), c), nil) })
+			members[1].wantCalls(t, dials, "[]")
+		})
+	}
+}
+
+func TestConnInUseSurvivesALongElection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeCluster(t, 1)
+		c := f.connect(t)
+		member := f.members[0]
+		member.down.Store(true)
+		member.on(anyRPC, noLeader)
+		time.AfterFunc(time.Minute, func() { member.on(anyRPC, nil) })
+		wantResult(t, getLock(within(t, 2*time.Minute), c), nil)
+	})
+}
+
+func TestCallsShareANewRouteAndFollowTheWinnerAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeCluster(t, 3)
+		for _, m := range f.members {
+			m.distance = 300 * ms
+		}
+		c := f.connect(t)
+		f.members[0].goDark()
+		time.AfterFunc(2700*ms, func() { f.members[1].wantCalls(t, dials, "[2.775s]") })
+		ctx := within(t, 4*time.Second) // before the last keepalives would try another route
+		concurrently(100, 25*ms, func() {
+			_, err := keepAlive(ctx, c)
+			wantResult(t, err, nil)
+		})
+		f.members[2].wantCalls(t, dials, "[]")
+	})
+}
+
+func TestRepeatedRacesReuseConnections(t *testing.T) {
+	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+		members[0].on("GetLock", answerAfter(2500*ms))
+		members[1].on("GetLock", noLeader)
+		for range 10 {
+			wantResult(t, getLock(t.Context(), c), nil)
+			if outage := c.network.outage(); outage != "" {
+				t.Fatalf("the outage continues: %s", outage)
+			}
+		}
+		members[1].wantCalls(t, dials, "[2s]")
+	})
+}
+
+func TestMemberThatAnswersOthersIsKept(t *testing.T) {
+	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+		members[0].on("GetLock", answerAfter(never))
+		members[1].on("GetLock", answerAfter(time.Second/2))
+		time.AfterFunc(time.Second/4, func() { _, _ = keepAlive(t.Context(), c) })
+		wantResult(t, getLock(within(t, time.Second), c), context.DeadlineExceeded)
+		_, _ = keepAlive(t.Context(), c)
+		members[1].wantCalls(t, dials, "[]")
+
+		time.AfterFunc(2100*ms, func() { _, _ = keepAlive(t.Context(), c) })
+		wantResult(t, getLock(t.Context(), c), nil)
+		_, _ = keepAlive(t.Context(), c)
+		members[0].wantCalls(t, "KeepAlive", "[250ms 1s 3.1s 3.5s]")
+	})
+}
+
+// A web firewall may object to one request, on every route.
+func TestFailingRequestDoesNotCancelOthers(t *testing.T) {
+	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+		for _, m := range members {
+			m.on("GetLock", answerStatus(http.StatusForbidden))
+			m.on("KeepAlive", answerAfter(2*time.Second))
+		}
+		go getLock(t.Context(), c)
+		for range 5 {
+			_, err := keepAlive(within(t, 2500*ms), c)
+			wantResult(t, err, nil)
+		}
+	})
+}
+
+func TestOnlyTheFirstAttemptIsParked(t *testing.T) {
+	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+		members[0].on("Acquire", answerAfter(never))
+		members[1].on("Acquire", func(w http.ResponseWriter, r *http.Request) {
+			body, _ := io.ReadAll(r.Body)
+			req := new(pb.AcquireRequest)
+			if err := proto.Unmarshal(body, req); err != nil || req.PollTimeout == nil || req.PollTimeout.AsDuration() > 0 {
+				t.Errorf("the retry is %v", req)
+			}
+			answerAfter(0)(w, r)
+		})
+		s := &Session{client: c, ctx: t.Context(), ttl: 16 * time.Second}
+		_, err := s.sendPoll(t.Context(), new(pb.AcquireRequest), s.pollTimeout())
+		wantResult(t, err, nil)
+		members[1].wantCalls(t, "Acquire", fmt.Sprint([]time.Duration{s.pollTimeout() + 2*time.Second}))
+	})
+}
+
+func TestCallerWithShortTimeoutsLeavesSilentMembers(t *testing.T) {
+	for name, test := range map[string]struct {
+		parked, limit time.Duration
+		moves         bool
+	}{
+		"short timeout":      {0, 250 * ms, true},
+		"very short timeout": {0, 249 * ms, false},
+		"parked request":     {time.Hour, 10 * time.Second, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+				members[0].goDark()
+				members[1].goDark()
+				req := &pb.ListEventsRequest{PollTimeout: durationpb.New(test.parked)}
+				var err error
+				for range 4 {
+					_, err = c.listEvents(within(t, test.limit), req)
+				}
+				if moved := err == nil; moved != test.moves {
+					t.Errorf("got %v, want moved = %t", err, test.moves)
+				}
+			})
+		})
+	}
+}
+
+func TestRepeatedRefusalsLeadToAnotherMember(t *testing.T) {
+	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+		members[0].on("OpenSession", tooBusy)
+		_, err := c.newCall(t.Context(), openRequest, time.Second).run(t.Context())
+		if n := len(members[0].calls("OpenSession")); err != nil || n != 3 {
+			t.Errorf("got %v after %d refusals, want a session after 3", err, n)
+		}
+		members[0].wantCalls(t, probeRPC, "[0s]")
+	})
+}
+
+func TestRefusalDoesNotCancelASlowAttempt(t *testing.T) {
+	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+		members[0].on("OpenSession", answerAfter(3*time.Second))
+		members[1].on("OpenSession", tooBusy)
+		_, err := c.newCall(t.Context(), openRequest, time.Second).run(within(t, 4*time.Second))
+		wantResult(t, err, nil)
+	})
+}
+
+// A new connection to a load balancer may reach another member.
+func TestSingleEndpointGetsNewConnections(t *testing.T) {
+	for _, test := range []struct {
+		broken http.HandlerFunc
+		count  int32 // of the connections that reach a broken member
+		most   time.Duration
+	}{
+		{answerStatus(http.StatusBadGateway), 9, 2 * time.Second},
+		{noLeader, 1, time.Second},
+		{noLeader, 3, 4 * time.Second},
+		{answerAfter(never), 2, 2 * time.Second},
+		{answerAfter(never), 3, 4 * time.Second},
+		{answerAfter(never), 6, 30 * time.Second},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFakeCluster(t, 1)
+			f.members[0].on(anyRPC, func(w http.ResponseWriter, r *http.Request) {
+				if r.Context().Value(connNumberKey{}).(int32) <= test.count {
+					test.broken(w, r)
+				} else {
+					answerAfter(0)(w, r)
+				}
+			})
+			f.connect(t)
+			if took := time.Since(f.members[0].start); took > test.most {
+				t.Errorf("%d broken connections took %v, want at most %v", test.count, took, test.most)
+			}
+		})
+	}
+}
+
+func TestNewConnectionsReloadTheCredentials(t *testing.T) {
+	for _, test := range []struct {
+		reloaded, wantKey string
+		want              error
+	}{
+		{"new", "new", nil},
+		{"wrong", "wrong", ErrPermissionDenied},
+		{"invalid\n", "old", ErrPermissionDenied},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFakeCluster(t, 1)
+			f.cfg.APIKey = "old"
+			f.cfg.Reload = func() (*tls.Config, string) { return nil, test.reloaded }
+			var valid, latest atomic.Value
+			valid.Store("old")
+			f.members[0].on(anyRPC, func(w http.ResponseWriter, r *http.Request) {
+				key := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
+				if r.Context().Value(connNumberKey{}).(int32) > 1 {
+					latest.Store(key)
+				}
+				if key != valid.Load() {
+					answerStatus(http.StatusUnauthorized)(w, r)
+					return
+				}
+				answerAfter(0)(w, r)
+			})
+			c := f.connect(t)
+			valid.Store("new")
+			err := getLock(within(t, time.Minute), c)
+			if !errors.Is(err, test.want) || latest.Load() != test.wantKey {
+				t.Errorf("got error %v and key %q, want %v and %q", err, latest.Load(), test.want, test.wantKey)
+			}
+		})
+	}
+}

@@ -1,0 +1,146 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/leasekeeper/lkactor/actors/internal/resolve"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
+)
+
+// statusGrace is how long ClusterStatus waits for the other endpoints once one has responded. It
+// outlasts an election.
+const statusGrace = 3 * time.Second
+
+// ClusterStatus is for the lkactor command. It returns one member's view of the cluster, preferring
+// a member that knows a leader. Unlike [Dial], it succeeds without a quorum. It retries until a
+// member responds or ctx is done. It returns an error if the endpoints that respond belong to
+// different clusters.
+func (cfg Config) ClusterStatus(ctx context.Context) (*pb.ClusterStatus, error) {
+	if err := cfg.validate(); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrInvalidArgument, err)
+	}
+	s := &survey{
+		cfg:      cfg,
+		views:    make(map[string]*pb.ClusterStatus),
+		failures: make(map[string]error),
+	}
+	s.run(ctx)
+	return s.result(ctx)
+}
+
+// A survey asks all endpoints for their view of the cluster.
+type survey struct {
+	cfg      Config
+	resolver resolve.Dialer
+
+	mu        sync.Mutex
+	views     map[string]*pb.ClusterStatus // the latest of each endpoint
+	failures  map[string]error             // the latest of each endpoint, or nil if it has responded
+	best      *pb.ClusterStatus
+	rejection error // by a member, or by most endpoints
+}
+
+func (s *survey) run(ctx context.Context) {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	stopSoon := sync.OnceFunc(func() { time.AfterFunc(statusGrace, stop) })
+	var askers sync.WaitGroup
+	for _, endpoint := range s.cfg.Endpoints {
+		askers.Go(func() {
+			s.keepAsking(ctx, endpoint, func(view *pb.ClusterStatus, err error) {
+				switch usable, complete := s.record(endpoint, view, err); {
+				case complete:
+					stop()
+				case usable:
+					stopSoon()
+				}
+			})
+		})
+	}
+	askers.Wait()
+}
+
+// keepAsking asks an endpoint until it names a leader or ctx is done.
+func (s *survey) keepAsking(ctx context.Context, endpoint string, report func(*pb.ClusterStatus, error)) {
+	timeout := maxRetryAfter
+	for n := 1; ; n++ {
+		// Behind a load balancer, each new conn may reach another member.
+		c := newConn(ctx, s.cfg, endpoint, &s.resolver)
+		attempt, cancel := context.WithTimeout(ctx, timeout)
+		resp, err := invoke[pb.GetClusterStatusResponse](
+			attempt, c, pbconnect.AdminServiceGetClusterStatusProcedure, &pb.GetClusterStatusRequest{})
+		if err != nil && attempt.Err() != nil {
+			timeout = min(2*timeout, attemptTimeout)
+		} else {
+			report(resp.GetCluster(), err)
+		}
+		cancel()
+		c.close()
+		if resp.GetCluster().GetLeader() != "" || !sleep(ctx, backoff(n)) {
+			return
+		}
+	}
+}
+
+// record stores an endpoint's response. It reports whether the survey has a result, and whether
+// that is as good as it can get.
+func (s *survey) record(endpoint string, view *pb.ClusterStatus, err error) (usable, complete bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	fromMember := connect.IsWireError(err)
+	err = rpcError(err)
+	s.failures[endpoint] = err
+	switch {
+	case err == nil:
+		s.views[endpoint] = view
+		if s.best.GetLeader() == "" {
+			s.best = view
+		}
+	case isClientRejected(err):
+		if mostReject(s.cfg.Endpoints, s.failures) {
+			s.rejection = err
+		}
+	case fromMember:
+		s.rejection = err
+	}
+
+	usable = s.best != nil || s.rejection != nil
+	for _, other := range s.cfg.Endpoints {
+		if _, heard := s.failures[other]; !heard {
+			return usable, false
+		}
+	}
+	onlyRejections := s.best == nil && isClientRejected(s.rejection)
+	return usable, usable && (s.best.GetLeader() != "" || onlyRejections || len(s.cfg.Endpoints) == 1)
+}
+
+// result returns the outcome of a survey that has ended.
+func (s *survey) result(ctx context.Context) (*pb.ClusterStatus, error) {
+	if s.best == nil && s.rejection != nil {
+		return nil, s.rejection
+	}
+	if s.best == nil {
+		return nil, fmt.Errorf("%w (%s)", contextError(ctx), describeEndpoints(s.cfg.Endpoints, s.failures, &s.resolver))
+	}
+
+	distinct := make(map[string]bool)
+	var found []string
+	for _, endpoint := range s.cfg.Endpoints {
+		if id := s.views[endpoint].GetClusterId(); id != "" {
+			distinct[id] = true
+			found = append(found, endpoint+" is in "+id)
+		}
+	}
+	if len(distinct) > 1 {
+		return nil, fmt.Errorf("the addresses belong to different clusters, which can grant the same lock twice (%s); "+
+			"correct the addresses, or stop the servers that should not be running", strings.Join(found, ", "))
+	}
+	return s.best, nil
+}
