@@ -78,6 +78,7 @@ class Simulation:
         leases: What the responses list, by session and lock.
         dns: The result of each lookup: a Late with an IP address or an exception.
         ip: Where the members are. Dials of any other address get no response.
+        buffering: A proxy holds each response back until it is complete.
         dial_time: How long it takes to connect.
         jitter: Where in its range each random number is, from 0 to 1.
     """
@@ -90,6 +91,7 @@ class Simulation:
         self.leases = defaultdict(dict)
         self.dns = Late(0, "10.0.0.1")
         self.ip = "10.0.0.1"
+        self.buffering = False
         self.dial_time = 0
         self.lookups = []  # the members, in order
         self.jitter = 0
@@ -305,7 +307,11 @@ class Connection:
         return 503, {"lkactor-reason": f"REASON_{error.reason}", "retry-after": str(error.retry_after)}
 
     async def read_body(self, headers, consume):
-        if self.batch:
+        if self.batch and self.simulation.buffering:
+            items = []
+            await self.stream(items.extend)
+            consume(json.dumps({"items": items}).encode())
+        elif self.batch:
             await self.stream(lambda items: consume(json.dumps({"items": items}).encode() + b"\n"))
         else:
             consume(json.dumps(self.responses[0]).encode())

@@ -1,4 +1,4 @@
-"""Slow DNS, distance and silent connections, on a fake clock."""
+"""Slow DNS, distance, silent connections and buffering proxies, on a fake clock."""
 
 import logging
 
@@ -172,9 +172,9 @@ def far_away(sim, latency):
 
 
 @pytest.mark.parametrize("jitter", [0, 1])
-@pytest.mark.parametrize("latency", [0, 0.15, 0.3])
+@pytest.mark.parametrize("latency, ttl", [(0, 15), (0.15, 15), (0.3, 15), (0.15, 11), (0.3, 13), (0.5, 15)])
 @pytest.mark.parametrize("leader", "abc")
-def test_distant_job_survives_a_silent_leader(sim, leader, latency, jitter):
+def test_distant_job_survives_a_silent_leader(sim, leader, latency, ttl, jitter):
     def elect():
         sim.always |= dict.fromkeys(followers, Late(latency))
 
@@ -186,8 +186,9 @@ def test_distant_job_survives_a_silent_leader(sim, leader, latency, jitter):
     followers = "abc".replace(leader, "")
     sim.jitter = jitter
     far_away(sim, latency)
-    with sim.client("abc").lock("a"):
-        sim.after(19.99 - sim.time, fail)  # just before a keepalive
+    with sim.client("abc", ttl=ttl).lock("a"):
+        sim.run(60, lambda: len(sim.times("KeepAlive")) == 4)
+        sim.after(ttl / 3 - 0.01, fail)  # just before the next one
         sim.run(60)
 
 
@@ -205,3 +206,16 @@ def test_job_survives_silent_connections_to_the_only_member_that_works(sim, conn
         for connection in sim.connections:
             connection.silent = True
         sim.run(60)
+
+
+@pytest.mark.parametrize("members", ["a", "abc"])
+def test_waiters_get_their_locks_through_a_proxy_that_buffers_responses(sim, caplog, members):
+    sim.buffering = True
+    sim.busy = {"a", "b"}
+    client = sim.client(members)
+    sim.submit(client, "Acquire", 5, sessionId="other", seq=1, lock="b", pollTimeout="5s")
+    sim.after(60, lambda: sim.busy.remove("a"))
+    with client.lock("a"):
+        assert 60 <= sim.time < 66
+    assert len(sim.connections) <= 8
+    assert caplog.messages == []
