@@ -33,7 +33,7 @@ class Endpoint:
 
 
 class Connection:
-    """A connection that is dialed on first use. It has no timeouts; closing it ends any operation."""
+    """A connection, dialed on first use. It has no timeouts; closing it ends any operation."""
 
     def __init__(self, endpoint: Endpoint) -> None:
         self.endpoint = endpoint

@@ -1,6 +1,7 @@
 """What is needed to explain why keepalives did not extend a lease in time."""
 
 import logging
+from collections.abc import Callable
 
 from ._clock import Flag, now
 from ._log import log
@@ -14,8 +15,9 @@ class KeepAliveRecord:
         unexpected: The last unexpected exception since a keepalive has succeeded.
     """
 
-    def __init__(self, ttl: float, opened: float) -> None:
+    def __init__(self, ttl: float, opened: float, problem: Callable[[], str]) -> None:
         self.unexpected: Exception | None = None
+        self._problem = problem  # says why a keepalive that has not failed yet has no response
         self._succeeded = opened
         self._error = ""
         self._max_sleep = min(MAX_SLEEP, ttl / 3)
@@ -56,4 +58,4 @@ class KeepAliveRecord:
             text += f"; this process was stalled for at least {delay:.1f} s, or a call held the GIL"
             if not self._error:
                 return text
-        return f"{text}; the later ones failed: {self._error or 'no response'}"
+        return f"{text}; the later ones failed: {self._error or self._problem()}"

@@ -52,7 +52,7 @@ class Proxy:
     async def open_socks_tunnel(
         self, target: Host, send: Callable[[bytes], Awaitable[None]], read: Callable[[int], Awaitable[bytes]]
     ) -> None:
-        """Ask a SOCKS proxy to connect to target. read returns exactly the given number of bytes."""
+        """Ask a SOCKS proxy to connect to target. read(n) returns exactly n bytes."""
         methods = [SOCKS_NO_LOGIN, SOCKS_PASSWORD] if self._login else [SOCKS_NO_LOGIN]
         await send(bytes([SOCKS_VERSION, len(methods), *methods]))
         version, method = await read(2)

@@ -129,7 +129,7 @@ class Session:
         self._connect_timeout = connect_timeout
         self._owner = owner
         self._pid = os.getpid()
-        self._keepalives = KeepAliveRecord(ttl, now())
+        self._keepalives = KeepAliveRecord(ttl, now(), transport.problem)
         self._opened = Flag()
         self._open_failure = ""  # of the latest attempt
         self._open_error: Exception | None = None
@@ -454,7 +454,7 @@ class Session:
             self._opened.set()
             return
         self._transport.check_ttl()
-        self._keepalives = KeepAliveRecord(self._ttl, opened.sent)
+        self._keepalives = KeepAliveRecord(self._ttl, opened.sent, self._transport.problem)
         start(self._keep_alive, opened.sent)
         self._opened.set()
         await self._monitor()

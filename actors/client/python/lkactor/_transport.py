@@ -53,7 +53,7 @@ class Transport:
         """
         call.deadline = deadline
         if call.lane is Lane.WRITES:
-            # Only the dispatcher knows whether a write has been sent, so allow for its last attempt.
+            # Only the dispatcher knows whether a write has been sent, so wait for its attempt.
             deadline += ATTEMPT_TIMEOUT
         try:
             check()
@@ -75,8 +75,12 @@ class Transport:
 
     def unavailable(self, error: str) -> errors.UnavailableError:
         """Return the exception for a call that has timed out. error is its last one, if any."""
-        error = error or self._dispatcher.problem()
+        error = error or self.problem()
         return errors.UnavailableError(f"cannot reach the lock service at {self._server}: {error}")
+
+    def problem(self) -> str:
+        """Say why calls are getting no response."""
+        return self._dispatcher.problem()
 
     def check_ttl(self) -> None:
         """Warn once if the TTL is too short for the latency. Only for the background thread."""

@@ -126,6 +126,14 @@ def test_error_names_the_dns_and_the_last_known_address(sim):
     pytest.raises(lkactor.UnavailableError, client.read, "a", "k").match("DNS is slow.*last known address: refused")
 
 
+def test_lost_lease_blames_the_dns(sim):
+    with pytest.raises(lkactor.LeaseLostError, match="DNS is slow"), sim.client("abc").lock("a"):
+        sim.dns = Late(NEVER)
+        sim.ip = NEW_IP
+        sim.connections[0].silent = True
+        sim.run(14)
+
+
 def test_error_does_not_blame_the_dns_for_a_member_that_is_connected(sim):
     client = sim.client(connect_timeout=2)
     client.read("a", "k")

@@ -6,8 +6,8 @@ from simulation import NEVER, about, simulated
 
 import lkactor
 
-# The job has no timers, so a missed wake-up makes it hang. It repeats its scenario, and in each round
-# a thread that reaches one of a few lines lets the other threads run first. Every line has its turn.
+# The job has no timers, so a missed wake-up makes it hang. It repeats its scenario, and in each
+# round a thread that reaches one of a few lines lets the others run first. Every line has its turn.
 RACES = """
     import asyncio, faulthandler, sys, threading, time, lkactor
     from lkactor import _clock, _loop, _native
