@@ -28,6 +28,7 @@ type exchange struct {
 	buffer   buffer // the request, and the response that is being sent
 	body     bytes.Reader
 	bodyRead bool
+	noFiles  bool         // the member has no file descriptor to keep this connection
 	rejected atomic.Int64 // the requests that a limit has rejected
 }
 
@@ -63,7 +64,8 @@ func (s *Server) authenticated(next http.Handler) http.Handler {
 		if err := s.conns.adopt(c, x.usage, connLimit(x.quota)); err != nil {
 			// Close this connection, but serve the call first, because it may be a keepalive.
 			w.Header().Set("Connection", "close")
-			if err == errMemberFull {
+			x.noFiles = err == errMemberFull
+			if x.noFiles {
 				s.engine.RecordRejection(user.Name, errNoFiles(s.conns.maxOwned))
 			}
 		}

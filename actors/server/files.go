@@ -3,6 +3,9 @@ package server
 import (
 	"fmt"
 	"math"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -50,6 +53,15 @@ func CheckFileLimit(quotas ...actors.Quota) error {
 }
 
 const raiseFileLimit = "raise the hard limit (ulimit -Hn, or LimitNOFILE under systemd)"
+
+// errCannotPark ends a poll on a connection that is not kept open. Such connections count as
+// anonymous, so parked ones would displace each other, and keepalives too.
+func errCannotPark() *pb.Error {
+	err := pb.Errorf(pb.Reason_REASON_OUTCOME_UNKNOWN, "the member has too few file descriptors to keep a waiting "+
+		"call open; %s", raiseFileLimit)
+	err.RetryAfter = durationpb.New(time.Second)
+	return err
+}
 
 // errNoFiles describes a connection that is not kept open because of the limit of open files.
 func errNoFiles(owned int) *pb.Error {

@@ -41,6 +41,13 @@ func TestFullMemberServesCallsButKeepsNoConnections(t *testing.T) {
 		job := h.as("user")
 		job.callOnce("KeepAlive", `{"sessionId": %q}`, job.open("job")).ok()
 
+		job.callOnce("Acquire", acquireJSON, job.open("holder"), 1, "L").ok(granted)
+		poll := job.callOnce("Acquire", acquireJSON, job.open("waiter"), 1, "L").fails("unavailable", "OUTCOME_UNKNOWN")
+		if got := poll.header.Get("Retry-After"); got != "1" {
+			t.Errorf("a poll that cannot be parked has the Retry-After %q", got)
+		}
+		job.awaitWaiters("L", 1)
+
 		first.Close()
 		synctest.Wait()
 		if isClosed(connect("viewer 3")) {

@@ -69,6 +69,9 @@ func (s *Server) await(ctx context.Context, c *collector) (items []*pb.BatchResp
 	var stopping <-chan struct{}
 	if c.taken { // only parked requests are left, and Shutdown does not wait for those
 		stopping = s.stopping.Done()
+		if c.x.noFiles {
+			c.fail(errCannotPark())
+		}
 	}
 	select {
 	case <-c.ready:
