@@ -69,14 +69,15 @@ func (cfg Config) validate() error {
 // and accepted at none. ctx limits only this call; the caller must close the client.
 //
 // The client looks up all endpoints at once, and falls back on those addresses whenever a later
-// lookup fails or is slow.
+// lookup fails or is slow. Without TLS, it forgets them once the DNS says that the name does not
+// exist.
 //
 // The client honors HTTPS_PROXY and the related variables; see [net/http.ProxyFromEnvironment].
 func Dial(ctx context.Context, cfg Config) (*Client, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("dial: %w: %w", ErrInvalidArgument, err)
 	}
-	return dial(ctx, cfg, new(resolve.Dialer))
+	return dial(ctx, cfg, &resolve.Dialer{Verified: cfg.TLS != nil})
 }
 
 func dial(ctx context.Context, cfg Config, resolver *resolve.Dialer) (*Client, error) {

@@ -9,6 +9,7 @@ package resolve
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -33,6 +34,10 @@ const (
 // A Dialer opens TCP connections. The zero value uses the system's resolver and network. It is safe
 // for concurrent use.
 type Dialer struct {
+	// Verified says that the caller checks who is at the other end of a connection. Only then are
+	// the last good addresses used for a name that no longer exists, because another service may
+	// have been given them.
+	Verified bool
 	// LookupHost, if set, replaces [net.LookupHost]. It must return an address or an error, at the
 	// latest when ctx is done.
 	LookupHost func(ctx context.Context, host string) ([]string, error)
@@ -51,9 +56,10 @@ type lookup struct {
 
 	suggested atomic.Pointer[string] // see Dialer.Suggest; nil if there is none
 
-	done chan struct{} // closed once ips or err is set
-	ips  []string
-	err  error
+	done     chan struct{} // closed once the following fields are set
+	answered bool          // ips replaces the last good addresses, even if it is empty
+	ips      []string
+	err      error
 }
 
 func (l *lookup) finished() bool {
@@ -67,7 +73,7 @@ func (l *lookup) finished() bool {
 
 // lastGood returns the addresses of the latest lookup that has succeeded, up to this one.
 func (l *lookup) lastGood() []string {
-	if l.finished() && l.err == nil {
+	if l.finished() && l.answered {
 		return l.ips
 	}
 	return l.previous
@@ -75,7 +81,7 @@ func (l *lookup) lastGood() []string {
 
 // candidates returns the answer or, without one, the addresses to fall back on.
 func (l *lookup) candidates() []string {
-	if l.finished() && l.err == nil {
+	if l.finished() && l.answered {
 		return l.ips
 	}
 	if ip := l.suggested.Load(); ip != nil && !slices.Contains(l.previous, *ip) {
@@ -99,7 +105,8 @@ func (l *lookup) await(ctx context.Context) []string {
 	return l.candidates()
 }
 
-// problem returns an error if the lookup has failed or is slow.
+// problem returns an error if the lookup has failed or is slow. "lkactor cluster status" recognizes
+// the first words of both errors.
 func (l *lookup) problem() error {
 	if l.finished() {
 		return l.err
@@ -198,9 +205,12 @@ func (d *Dialer) run(l *lookup) {
 	}
 	ips, err := lookupHost(ctx, l.host)
 	if err != nil {
+		dnsErr, ok := errors.AsType[*net.DNSError](err)
+		l.answered = ok && dnsErr.IsNotFound && !d.Verified
 		l.err = fmt.Errorf("DNS failed: %w", err)
 		return
 	}
+	l.answered = true
 	l.ips = ips
 }
 
@@ -237,7 +247,7 @@ func (d *Dialer) Dial(ctx context.Context, address string) (net.Conn, error) {
 		}
 	}()
 	conn, err := d.dialAny(attempt, ips, port)
-	if err != nil && hasMoved() {
+	if err != nil && hasMoved() && len(l.candidates()) > 0 {
 		conn, err = d.dialAny(ctx, l.candidates(), port)
 	}
 	if problem := l.problem(); err != nil && problem != nil {

@@ -188,6 +188,22 @@ func TestSuggestionIsTheLastResort(t *testing.T) {
 	})
 }
 
+func TestOnlyAVerifiedConnectionUsesTheAddressOfADeletedName(t *testing.T) {
+	for verified, want := range map[bool]string{true: "1.0.0.1:7 in 0s", false: "DNS failed: lookup h: gone in 0s"} {
+		inWorld(t, func(t *testing.T, w *world) {
+			w.Verified = verified
+			w.answer(0, "1.0.0.1")
+			w.Prefetch("h:7")
+			synctest.Wait()
+			w.LookupHost = func(context.Context, string) ([]string, error) {
+				return nil, &net.DNSError{Name: "h", Err: "gone", IsNotFound: true}
+			}
+			w.wantDial(t, time.Second, want)
+			w.wantDial(t, time.Second, want)
+		})
+	}
+}
+
 func TestLosingConnectionIsClosed(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.answer(0, "4.0.0.1", "1.0.0.2")

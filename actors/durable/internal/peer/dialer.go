@@ -45,7 +45,7 @@ type Dialer struct {
 func NewDialer(config Config) *Dialer {
 	return &Dialer{
 		config: config,
-		hosts:  resolve.Dialer{LookupHost: config.Network.LookupHost, DialIP: config.Network.Dial},
+		hosts:  resolve.Dialer{Verified: true, LookupHost: config.Network.LookupHost, DialIP: config.Network.Dial},
 	}
 }
 
