@@ -1,5 +1,6 @@
 """What a job asks for: locks, each with its own options."""
 
+import math
 from collections.abc import Iterable
 from dataclasses import KW_ONLY, dataclass
 
@@ -30,11 +31,11 @@ class Lock:
     def __post_init__(self) -> None:
         if not isinstance(self.name, str):
             raise TypeError(f"the name of a lock must be a string, not {self.name!r}")
-        if not all(value >= 0 for value in (self.limit, self.min_hold, self.max_queue)):
-            raise ValueError(f"lock {self.name!r}: limit, min_hold and max_queue must not be negative or NaN")
         for option, value in ("limit", self.limit), ("max_queue", self.max_queue):
             if isinstance(value, bool) or not isinstance(value, int) or value > MAX_COUNT:
                 raise ValueError(f"lock {self.name!r}: {option} must be an integer up to {MAX_COUNT}, not {value!r}")
+        if not all(0 <= value < math.inf for value in (self.limit, self.min_hold, self.max_queue)):
+            raise ValueError(f"lock {self.name!r}: limit, min_hold and max_queue must not be negative, NaN or infinite")
         if self.limit:
             object.__setattr__(self, "shared", True)  # so that both spellings are equal
         if self.shared and self.min_hold:

@@ -541,6 +541,8 @@ def test_release_by_a_victim_raises_the_deadlock(sim, session):
         ({"limit": 2.5}, "limit must be an integer"),
         ({"limit": True}, "limit must be an integer"),
         ({"limit": 2**32}, "limit must be an integer"),
+        ({"limit": "8"}, "limit must be an integer"),
+        ({"min_hold": float("inf")}, "infinite"),
         ({"max_queue": 1.5}, "max_queue must be an integer"),
     ],
 )
