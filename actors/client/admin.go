@@ -94,7 +94,7 @@ func (c *conn) admin(ctx context.Context, fn func(context.Context, *conn) error)
 	go func() {
 		for sleep(ctx, maxSilence) {
 			watchdog := time.AfterFunc(writeTimeout, func() { cancel(silent) })
-			_, _ = c.roundTrip(ctx, probeRequest) // any result shows that the member is not frozen
+			_, _ = c.RoundTrip(ctx, probeRequest) // any result shows that the member is not frozen
 			watchdog.Stop()
 		}
 	}()

@@ -133,6 +133,19 @@ func TestClusterStatus(t *testing.T) {
 		}
 		view("x", "a")(w, r)
 	}
+	var asked atomic.Bool
+	slow := func(w http.ResponseWriter, r *http.Request) { // as when it waits for a frozen member
+		if !asked.Swap(true) && sleep(r.Context(), 2500*time.Millisecond) {
+			view("x", "a")(w, r)
+		}
+	}
+	var frozen atomic.Bool
+	balanced := func(w http.ResponseWriter, r *http.Request) {
+		if !frozen.Swap(true) {
+			answerAfter(never)(w, r)
+		}
+		view("x", "a")(w, r)
+	}
 	for name, test := range map[string]struct {
 		members []http.HandlerFunc
 		want    string
@@ -141,6 +154,8 @@ func TestClusterStatus(t *testing.T) {
 		"one leader":    {[]http.HandlerFunc{view("x", ""), view("", ""), broken, view("x", "a")}, `leader "a" of x`},
 		"single member": {[]http.HandlerFunc{view("x", "")}, `leader "" of x`},
 		"starting":      {[]http.HandlerFunc{starting}, `leader "a" of x`},
+		"slow member":   {[]http.HandlerFunc{slow, broken}, `leader "a" of x`},
+		"load balancer": {[]http.HandlerFunc{balanced}, `leader "a" of x`},
 		"no quorum":     {[]http.HandlerFunc{view("x", ""), broken}, `leader "" of x`},
 		"frozen member": {[]http.HandlerFunc{view("x", "a"), answerAfter(never)}, `leader "a" of x`},
 		"two clusters":  {[]http.HandlerFunc{view("x", "a"), view("y", "b")}, " is in y"},
@@ -159,16 +174,16 @@ func TestClusterStatus(t *testing.T) {
 				defer member.Close()
 				cfg.Endpoints = append(cfg.Endpoints, member.Listener.Addr().String())
 			}
-			ctx := within(t, time.Minute)
+			ctx := within(t, attemptTimeout)
 			status, err := cfg.ClusterStatus(ctx)
 			got := fmt.Sprintf("leader %q of %s, error %v, denied %t",
 				status.GetLeader(), status.GetClusterId(), err, errors.Is(err, ErrPermissionDenied))
 			if !strings.Contains(got, test.want) || ctx.Err() != nil {
 				t.Errorf("got %s, want %s before the timeout", got, test.want)
 			}
-			// Each route is probed once, unless the search has to wait for a better response.
+			// No endpoint is asked again, unless the survey has to wait for a better response.
 			firstResponseSuffices := len(test.members) == 1 || name == "two clusters"
-			if n := int(calls.Load()); firstResponseSuffices && n > 4*len(test.members) {
+			if n := int(calls.Load()); firstResponseSuffices && n > 3 {
 				t.Errorf("the members got %d calls", n)
 			}
 		})

@@ -37,7 +37,7 @@ const (
 
 var (
 	errBatchEnded = errors.New("the batch ended without a response")
-	errNotSent    = notSentError{errors.New("the client switched connections before sending")}
+	errNotSent    = notSentError{errReplaced}
 )
 
 // A batcher coalesces concurrent requests into Batch RPCs. It never waits to fill a batch. Requests

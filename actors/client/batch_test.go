@@ -65,7 +65,7 @@ func (b *batchTest) serve(
 func (b *batchTest) start(ctx context.Context, req *pb.Request) <-chan string {
 	result := make(chan string, 1)
 	go func() {
-		resp, err := b.conn.roundTrip(ctx, req)
+		resp, err := b.conn.RoundTrip(ctx, req)
 		if rejection := resp.GetError(); rejection != nil {
 			err = errors.New(rejection.Reason.String())
 		}

@@ -275,7 +275,7 @@ func (c *call) send(n int) (reply, error) {
 	if err := c.startWaiting(c.retryAfter + parked); err != nil {
 		return reply{}, err
 	}
-	return sendOnce(ctx, c.client.transport.RoundTrip, req)
+	return sendOnce(ctx, c.client.transport, req)
 }
 
 func (c *call) sendOnNextRoute(req *pb.Request, parked time.Duration) (r reply, err error) {
@@ -303,7 +303,7 @@ func (c *call) sendOnVerifiedConn() (reply, error) {
 	if err != nil {
 		return reply{}, err
 	}
-	r, err := conn.attempt(c.ctx, c.req)
+	r, err := sendOnce(c.ctx, conn, c.req)
 	if c.ctx.Err() == nil {
 		c.client.network.report(conn, r.sent, err)
 	}
@@ -323,12 +323,13 @@ func (c *call) startWaiting(d time.Duration) error {
 	return nil
 }
 
-// sendOnce calls roundTrip, and returns a rejection as an error.
-func sendOnce(
-	ctx context.Context, roundTrip func(context.Context, *pb.Request) (*pb.Response, error), req *pb.Request,
-) (reply, error) {
+// sendOnce makes one attempt, and returns a rejection as an error.
+func sendOnce(ctx context.Context, t Transport, req *pb.Request) (reply, error) {
+	if err := ctx.Err(); err != nil {
+		return reply{}, notSentError{err}
+	}
 	sent := time.Now()
-	resp, err := roundTrip(ctx, req)
+	resp, err := t.RoundTrip(ctx, req)
 	if rejection := resp.GetError(); rejection != nil {
 		err = rejection
 	}
@@ -365,22 +366,19 @@ func (c *call) finalError(err error, latest bool) error {
 		return nil
 	}
 	detail, isRejection := errors.AsType[*pb.Error](err)
-	reason := detail.GetReason()
 	embedded := c.client.network == nil
+	stopped := detail.GetReason() == pb.Reason_REASON_STOPPED
+	unknown := !isRejection || detail.Reason == pb.Reason_REASON_OUTCOME_UNKNOWN
+	if stopped && embedded {
+		err = rejectedError{detail}
+	}
 
-	// Another server can take over from one that has stopped, but an embedded engine cannot.
-	serverStopped := reason == pb.Reason_REASON_STOPPED && !embedded
-	if !isRejection || reason == pb.Reason_REASON_OUTCOME_UNKNOWN || serverStopped {
-		if idempotent(c.req) {
-			return nil
-		}
+	switch {
+	case (unknown || stopped) && !idempotent(c.req):
 		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
-	}
-	if reason == pb.Reason_REASON_STOPPED && !idempotent(c.req) {
-		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, rejectedError{detail})
-	}
-
-	if isClientRejected(err) && !embedded {
+	case unknown, stopped && !embedded: // another server can take over, unlike another engine
+		return nil
+	case isClientRejected(err) && !embedded:
 		// The latest attempt starts only once the earlier ones have had their time.
 		othersHadTheirTurn := c.race == nil || (latest && c.race.triedAll())
 		if !c.isRejected(err) || !othersHadTheirTurn {

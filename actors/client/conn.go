@@ -20,9 +20,7 @@ import (
 )
 
 const (
-	// pingTimeout is both the idle time before an HTTP/2 ping and the timeout for its reply. It
-	// exceeds maxKeepAliveInterval, so a client with a session sends no pings.
-	pingTimeout      = 10 * time.Second
+	// idleTimeout closes the connections of routes that have lost a race.
 	idleTimeout      = 30 * time.Second
 	maxIdleConns     = 64
 	maxHeaderBytes   = 64 << 10 // of a response
@@ -51,18 +49,31 @@ type notSentError struct{ error }
 
 func (e notSentError) Unwrap() error { return e.error }
 
+// A minLatency is the time of the fastest response so far, or 0. Load does not raise it, so it shows
+// how far away the service is.
+type minLatency struct{ ns atomic.Int64 }
+
+func (m *minLatency) get() time.Duration { return time.Duration(m.ns.Load()) }
+
+// observe may miss one of two concurrent values, which does no harm.
+func (m *minLatency) observe(d time.Duration) {
+	if least := m.get(); least == 0 || d < least {
+		m.ns.Store(int64(d))
+	}
+}
+
 // A conn is a pool of HTTP connections to one endpoint with one set of credentials.
 type conn struct {
-	route  *route // nil unless it belongs to a network
 	url    string
 	apiKey string
 	http   *http.Transport
 	rpcs   sync.Map // lazily created Connect clients, keyed by procedure or pb.Request field
 
-	lastLatency atomic.Int64 // see latency
+	route   *route // nil unless the conn belongs to a network
+	latency *minLatency
 
 	closed     context.Context // canceled by close, or with the client
-	markClosed context.CancelFunc
+	markClosed context.CancelCauseFunc
 
 	// Each kind of request has its own queue, so that a backlog of other requests cannot delay
 	// keepalives until a session expires.
@@ -73,14 +84,14 @@ type conn struct {
 
 // newConn returns a conn that connects on first use. Its batches are canceled when ctx is done.
 func newConn(ctx context.Context, cfg Config, endpoint string, resolver *resolve.Dialer) *conn {
-	c := &conn{url: cfg.scheme() + "://" + endpoint, apiKey: cfg.APIKey}
+	c := &conn{url: cfg.scheme() + "://" + endpoint, apiKey: cfg.APIKey, latency: new(minLatency)}
 	dial := func(ctx context.Context, _, address string) (net.Conn, error) {
 		// A dial outlives its request, so that a later one can use the connection.
 		ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 		defer cancel()
 		return resolver.Dial(ctx, address)
 	}
-	c.closed, c.markClosed = context.WithCancel(ctx)
+	c.closed, c.markClosed = context.WithCancelCause(ctx)
 	// Plaintext connections use HTTP/1.1, which needs less CPU. With TLS, HTTP/2 saves handshakes.
 	c.http = &http.Transport{
 		Proxy:                  http.ProxyFromEnvironment,
@@ -88,7 +99,6 @@ func newConn(ctx context.Context, cfg Config, endpoint string, resolver *resolve
 		TLSClientConfig:        cfg.TLS.Clone(),
 		TLSHandshakeTimeout:    attemptTimeout,
 		ForceAttemptHTTP2:      cfg.TLS != nil,
-		HTTP2:                  &http.HTTP2Config{SendPingTimeout: pingTimeout, PingTimeout: pingTimeout},
 		IdleConnTimeout:        idleTimeout,
 		MaxIdleConnsPerHost:    maxIdleConns,
 		MaxResponseHeaderBytes: maxHeaderBytes,
@@ -108,13 +118,9 @@ func prefetch(cfg Config, endpoint string, resolver *resolve.Dialer) {
 	}
 }
 
-// latency returns how long the latest successful call waited for its response once it had a
-// connection, or 0 if there has been none.
-func (c *conn) latency() time.Duration { return time.Duration(c.lastLatency.Load()) }
-
 // close closes the idle connections now, and the others once their calls have finished.
 func (c *conn) close() {
-	c.markClosed()
+	c.markClosed(nil)
 	c.http.CloseIdleConnections()
 }
 
@@ -125,8 +131,8 @@ func (c *conn) finishCall() {
 	}
 }
 
-// roundTrip sends req once, as [Transport.RoundTrip] does.
-func (c *conn) roundTrip(ctx context.Context, req *pb.Request) (resp *pb.Response, err error) {
+// RoundTrip implements [Transport].
+func (c *conn) RoundTrip(ctx context.Context, req *pb.Request) (resp *pb.Response, err error) {
 	size, invalid := encodedSize(req)
 	if invalid != nil {
 		return invalid.Response(), nil
@@ -147,14 +153,6 @@ func (c *conn) roundTrip(ctx context.Context, req *pb.Request) (resp *pb.Respons
 		return rejection.Response(), nil
 	}
 	return resp, rpcError(err)
-}
-
-// attempt is like roundTrip, but returns a rejection as an error.
-func (c *conn) attempt(ctx context.Context, req *pb.Request) (reply, error) {
-	if err := ctx.Err(); err != nil {
-		return reply{}, notSentError{err}
-	}
-	return sendOnce(ctx, c.roundTrip, req)
 }
 
 // Do implements [connect.HTTPClient]. It adds the client's headers and never follows redirects.
@@ -181,7 +179,7 @@ func (c *conn) Do(req *http.Request) (*http.Response, error) {
 	}
 
 	if resp.StatusCode == http.StatusOK {
-		c.lastLatency.Store(int64(time.Since(*connected.Load())))
+		c.latency.observe(time.Since(*connected.Load()))
 		return resp, nil
 	}
 	if resp.Header.Get("Lkactor-Reason") != "" {

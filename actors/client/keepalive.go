@@ -41,10 +41,10 @@ func (s *Session) keepAliveInterval() time.Duration { return min(s.ttl/3, maxKee
 
 // keepAliveRetryAfter returns how long a keepalive may go without a response.
 //
-// A keepalive must succeed within one interval, or "lkactor run" stops its job. A dialed client
-// uses all of that time except what two further routes need (see race). With the default TTL and a
-// nearby service that outlasts an election, during which a fleet would otherwise dial the other
-// members in vain. A [Transport] may lose requests, so it retries sooner.
+// A keepalive must succeed within a third of the TTL, or "lkactor run" stops its job. A dialed client
+// waits for one interval, less the time that two further routes need (see race). With the default
+// TTL and a nearby service that outlasts an election, during which a fleet would otherwise dial the
+// other members in vain. A [Transport] may lose requests, so it retries sooner.
 func (s *Session) keepAliveRetryAfter() time.Duration {
 	interval := s.keepAliveInterval()
 	retryAfter := min(s.retryAfter(), interval)
@@ -57,12 +57,12 @@ func (s *Session) keepAliveRetryAfter() time.Duration {
 // SafeTTL is for the lkactor command. It returns the least TTL with which a job survives the failure
 // of a member, and the latency from which that follows. Both are 0 if the service is near.
 func (c *Client) SafeTTL() (ttl, latency time.Duration) {
-	if c.network == nil || c.network.minLatency() < minDistance {
+	if c.network == nil || c.network.latency.get() < minDistance {
 		return 0, 0
 	}
 	// A third of the TTL must cover the wait for a silent member, and then a new connection and
-	// another member's answer, with a lost packet in each.
-	latency = c.network.minLatency().Round(time.Millisecond)
+	// another member's answer, with one lost packet.
+	latency = c.network.latency.get().Round(time.Millisecond)
 	ttl = 3 * (maxRetryAfter + retransmitTimeout + 4*latency)
 	return ttl.Round(time.Second), latency
 }

@@ -26,17 +26,20 @@ const (
 	minRoutes = 4
 )
 
+var errReplaced = errors.New("the client has switched connections")
+
 // A network is a ring of routes to the service, one of which is the current one. The ring has every
 // endpoint at least twice, so the way around a silent connection is just another route.
 //
-// A network has no goroutine and sends nothing by itself. Each call finds its own way (see race),
-// and the route on which it succeeds becomes the current one.
+// A network has no goroutine and sends nothing by itself. Each call chooses its own routes (see
+// race), and the one on which it succeeds becomes the current one.
 type network struct {
 	ctx       context.Context // of the client
 	endpoints []string
 	routes    []*route
 	resolver  *resolve.Dialer
 	log       *slog.Logger
+	latency   minLatency
 	verifying chan struct{} // a semaphore, so that concurrent writes share a probe
 
 	mu        sync.Mutex // also guards the routes
@@ -44,17 +47,17 @@ type network struct {
 	reload    bool       // set once the credentials that the caller passed in may be out of date
 	current   *route
 	responded time.Time        // when current last answered
-	latency   time.Duration    // of the fastest response so far, which no load has inflated
 	abandoned int              // calls that have given up on current since it answered
 	failures  map[string]error // by endpoint, since current answered; nil stands for silence
 }
 
-// A route is one way to an endpoint. Until it is known to work, attempts take turns on it. An
-// outage therefore costs the service the same for any number of calls.
+// A route is one way to an endpoint. Until it is known to work, attempts take turns on it, so that
+// many calls share a dial and add little load during an outage.
 type route struct {
 	index    int
 	endpoint string
-	turn     chan struct{}
+	// Keepalives have their own turn, so that a slow request cannot hold them back.
+	turn, keepAliveTurn chan struct{}
 
 	conn     *conn     // nil until the route is used, and after its conn has been discarded
 	working  bool      // the latest attempt on conn was answered
@@ -79,7 +82,12 @@ func newNetwork(ctx context.Context, cfg Config, resolver *resolve.Dialer) *netw
 	shuffled := rand.Perm(len(n.endpoints)) // so that a fleet spreads over the members
 	for i := range max(2*len(shuffled), minRoutes) {
 		endpoint := n.endpoints[shuffled[i%len(shuffled)]]
-		n.routes = append(n.routes, &route{index: i, endpoint: endpoint, turn: make(chan struct{}, 1)})
+		n.routes = append(n.routes, &route{
+			index:         i,
+			endpoint:      endpoint,
+			turn:          make(chan struct{}, 1),
+			keepAliveTurn: make(chan struct{}, 1),
+		})
 	}
 	n.current = n.routes[0]
 	return n
@@ -90,13 +98,15 @@ func (n *network) close() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, r := range n.routes {
-		r.discard()
+		r.discard(ErrClosed)
 	}
 }
 
-// discard closes the route's conn, if it has one. The caller must hold the network's mutex.
-func (r *route) discard() {
+// discard closes the route's conn, if it has one, and ends its attempts with cause. The caller must
+// hold the network's mutex.
+func (r *route) discard(cause error) {
 	if r.conn != nil {
+		r.conn.markClosed(cause)
 		r.conn.close()
 	}
 	r.conn = nil
@@ -120,6 +130,7 @@ func (n *network) conn(r *route) *conn {
 	n.reload = true
 	r.conn = newConn(n.ctx, n.cfg, r.endpoint, n.resolver)
 	r.conn.route = r
+	r.conn.latency = &n.latency
 	return r.conn
 }
 
@@ -132,17 +143,19 @@ func (n *network) try(ctx context.Context, r *route, req *pb.Request) (reply, er
 	ctx, cancel := withCancelOf(ctx, c.closed)
 	defer cancel()
 	for {
-		hasTurn := false
+		endTurn := func() {}
 		if working, _ := n.state(r); !working {
 			req = withoutParking(req)
-			hasTurn = n.awaitTurn(ctx, r)
+			endTurn = n.awaitTurn(ctx, r, req)
 		}
-		result, err := c.attempt(ctx, req)
-		if !errors.Is(ctx.Err(), context.Canceled) {
+		result, err := sendOnce(ctx, c, req)
+		canceled := errors.Is(ctx.Err(), context.Canceled)
+		if !canceled {
 			n.report(c, began, err)
 		}
-		if hasTurn {
-			<-r.turn
+		endTurn()
+		if err != nil && canceled {
+			return result, context.Cause(ctx)
 		}
 		if !isLeaderless(err) {
 			return result, err
@@ -150,19 +163,25 @@ func (n *network) try(ctx context.Context, r *route, req *pb.Request) (reply, er
 	}
 }
 
-// awaitTurn waits until ctx is done, the route works, or it is the caller's turn to try it. Only in
-// the last case does it return true, and the caller must then receive from r.turn.
-func (n *network) awaitTurn(ctx context.Context, r *route) bool {
+// awaitTurn waits until the route works, it is the turn of req, or ctx is done. The caller must call
+// end once it has reported the result.
+func (n *network) awaitTurn(ctx context.Context, r *route, req *pb.Request) (end func()) {
+	turn := r.turn
+	if req.GetKeepAlive() != nil {
+		turn = r.keepAliveTurn
+	}
 	select {
-	case r.turn <- struct{}{}:
+	case turn <- struct{}{}:
 	case <-ctx.Done():
-		return false
+		return func() {}
 	}
-	if working, resume := n.state(r); !working && sleep(ctx, time.Until(resume)) {
-		return true
+	working, resume := n.state(r)
+	if working {
+		<-turn
+		return func() {}
 	}
-	<-r.turn
-	return false
+	sleep(ctx, time.Until(resume))
+	return func() { <-turn }
 }
 
 func (n *network) state(r *route) (working bool, resume time.Time) {
@@ -185,9 +204,6 @@ func (n *network) report(c *conn, began time.Time, err error) {
 	}
 	r.working = true
 	r.failures = 0
-	if latency := c.latency(); latency > 0 && (latency < n.latency || n.latency == 0) {
-		n.latency = latency
-	}
 
 	if r != n.current {
 		// Switching cancels the attempts on the current route, and they may yet succeed if that
@@ -198,7 +214,7 @@ func (n *network) report(c *conn, began time.Time, err error) {
 		if !n.responded.IsZero() {
 			n.log.Info("reconnected to the lock service", "endpoint", r.endpoint, "previous", n.current.endpoint)
 		}
-		n.current.discard()
+		n.current.discard(errReplaced)
 		n.current = r
 	}
 	n.responded = time.Now()
@@ -219,16 +235,7 @@ func (n *network) fail(r *route, err error) {
 	// The current conn stays until another has won. A proxy may have objected to only this request,
 	// and the attempts of other calls must not be canceled for that.
 	if r != n.current && !isLeaderless(err) {
-		r.discard()
-	}
-}
-
-// reportSilence records that a route has not answered in time.
-func (n *network) reportSilence(r *route) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if _, known := n.failures[r.endpoint]; !known {
-		n.failures[r.endpoint] = nil
+		r.discard(err)
 	}
 }
 
@@ -241,13 +248,6 @@ func (n *network) reportAbandoned(began time.Time) {
 	}
 }
 
-// start returns the current route, and how many calls have given up on it.
-func (n *network) start() (current *route, abandoned int) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.current, n.abandoned
-}
-
 // verified returns the current conn if it has answered within maxSilence, and otherwise nil.
 func (n *network) verified() *conn {
 	n.mu.Lock()
@@ -258,17 +258,9 @@ func (n *network) verified() *conn {
 	return n.current.conn
 }
 
-// minLatency returns the time of the fastest response so far, or 0 if there has been none. It shows
-// how far away the service is.
-func (n *network) minLatency() time.Duration {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.latency
-}
-
 // connectTime returns how long a healthy member needs to answer on a new route: a round trip each
 // for TCP, TLS and the request, and the time to replace one lost packet.
-func (n *network) connectTime() time.Duration { return 3*n.minLatency() + retransmitTimeout }
+func (n *network) connectTime() time.Duration { return 3*n.latency.get() + retransmitTimeout }
 
 // outage says for each endpoint why it has not answered. It returns "" if there is no outage.
 func (n *network) outage() string {

@@ -95,7 +95,7 @@ func TestCloseLeavesNoConnection(t *testing.T) {
 			t.Errorf("%d connections are left", n)
 		}
 
-		_, _ = late.roundTrip(t.Context(), probeRequest) // a call that began just before Close
+		_, _ = late.RoundTrip(t.Context(), probeRequest) // a call that began just before Close
 		synctest.Wait()
 		if n := members[0].conns.Load(); n != 0 {
 			t.Errorf("a late call has left %d connections", n)
@@ -261,14 +261,19 @@ func TestSlowWriteIsGivenUp(t *testing.T) {
 }
 
 func TestResentAttemptCausesNoFailover(t *testing.T) {
-	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
-		members[0].once("GetLock", answerAfter(never))
-		call := c.newCall(t.Context(), &pb.Request{Op: &pb.Request_GetLock{GetLock: new(pb.GetLockRequest)}}, time.Hour)
-		time.AfterFunc(time.Second, call.retryNow)
-		_, err := call.run(t.Context())
-		wantResult(t, err, nil)
-		members[0].wantCalls(t, "GetLock", "[0s 1s]")
-	})
+	for _, size := range []int{3, 5} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFakeCluster(t, size)
+			c := f.connect(t)
+			f.members[0].on("GetLock", answerAfter(time.Minute))
+			req := &pb.Request{Op: &pb.Request_GetLock{GetLock: new(pb.GetLockRequest)}}
+			call := c.newCall(t.Context(), req, 15*time.Second)
+			time.AfterFunc(time.Second, call.retryNow)
+			_, _ = call.run(within(t, 10*time.Second))
+			f.members[0].wantCalls(t, "GetLock", "[0s 1s]")
+			f.members[1].wantCalls(t, dials, "[]")
+		})
+	}
 }
 
 func TestDialedSessionsSpreadTheirKeepAlives(t *testing.T) {

@@ -52,17 +52,16 @@ func (n *network) routeAt(origin *route, position int) *route {
 // route is added. retryAfter is that time for an attempt that runs alone.
 func (r *race) next(retryAfter time.Duration) (*route, time.Duration) {
 	n := r.network
-	current, abandoned := n.start()
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	isFirst := r.origin == nil
-	if current != r.origin {
-		r.origin = current
+	if n.current != r.origin {
+		r.origin = n.current
 		r.position = 0
 		r.repeat = false
 	}
 	if !r.repeat {
-		if slices.Contains(r.running, r.latest) {
-			n.reportSilence(r.latest)
-		}
+		r.recordSilence()
 		r.latest = r.advance()
 	}
 	r.repeat = false
@@ -70,11 +69,11 @@ func (r *race) next(retryAfter time.Duration) (*route, time.Duration) {
 
 	// Callers whose timeouts are shorter than the retry interval would never leave a silent route.
 	// Once one has given up, each race begins with a second route, and each time with another.
-	if isFirst && abandoned > 0 {
-		r.position = 1 + (abandoned-1)%(len(n.routes)-1)
+	if isFirst && n.abandoned > 0 {
+		r.position = 1 + (n.abandoned-1)%(len(n.routes)-1)
 		return r.latest, 0
 	}
-	switch others := len(r.running) - 1; {
+	switch others := r.busyRoutes() - 1; {
 	case others == 0:
 		return r.latest, retryAfter
 	case others < n.minority():
@@ -85,16 +84,44 @@ func (r *race) next(retryAfter time.Duration) (*route, time.Duration) {
 	}
 }
 
-// advance returns the next route that has no running attempt, if there is one.
-func (r *race) advance() (next *route) {
-	for range r.network.routes {
-		next = r.network.routeAt(r.origin, r.position)
-		r.position++
-		if !slices.Contains(r.running, next) {
-			break
+// recordSilence notes an outage if the latest attempt is still running. The caller must hold the
+// network's mutex.
+func (r *race) recordSilence() {
+	if !slices.Contains(r.running, r.latest) {
+		return
+	}
+	if _, known := r.network.failures[r.latest.endpoint]; !known {
+		r.network.failures[r.latest.endpoint] = nil
+	}
+}
+
+// busyRoutes returns how many routes have a running attempt.
+func (r *race) busyRoutes() (n int) {
+	for _, route := range r.network.routes {
+		if slices.Contains(r.running, route) {
+			n++
 		}
 	}
-	return next
+	return n
+}
+
+// advance returns the next route that has no running attempt. If all have one, the oldest except the
+// current one makes room: behind a load balancer, only a new connection may help. The caller must
+// hold the network's mutex.
+func (r *race) advance() *route {
+	n := r.network
+	allBusy := r.busyRoutes() == len(n.routes)
+	for {
+		next := n.routeAt(r.origin, r.position)
+		r.position++
+		if !slices.Contains(r.running, next) {
+			return next
+		}
+		if allBusy && next != r.origin {
+			next.discard(errReplaced)
+			return next
+		}
+	}
 }
 
 // finish records the result of an attempt.
@@ -137,9 +164,6 @@ func mostReject(endpoints []string, failures map[string]error) bool {
 // current one has not answered within maxSilence, it races a probe first.
 func (c *Client) verifiedConn(ctx context.Context) (*conn, error) {
 	n := c.network
-	if conn := n.verified(); conn != nil {
-		return conn, nil
-	}
 	select {
 	case n.verifying <- struct{}{}:
 		defer func() { <-n.verifying }()

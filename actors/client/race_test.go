@@ -316,6 +316,63 @@ func TestMemberThatAnswersOthersIsKept(t *testing.T) {
 	})
 }
 
+func TestSlowCallDoesNotHoldBackKeepAlives(t *testing.T) {
+	for name, test := range map[string]struct {
+		fault func(*Client, *fakeMember)
+		want  time.Duration
+	}{
+		"after a failure": {func(c *Client, m *fakeMember) {
+			m.once("Write", answerStatus(http.StatusBadGateway))
+			_ = write(context.Background(), c)
+		}, 0},
+		"on a new route": {func(_ *Client, m *fakeMember) { m.goDark() }, 3 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+				for _, m := range members {
+					m.on("GetLock", answerAfter(15*time.Second))
+				}
+				test.fault(c, members[0])
+				go getLock(t.Context(), c)
+				time.Sleep(100 * ms)
+				_, err := keepAlive(within(t, test.want+ms), c)
+				wantResult(t, err, nil)
+			})
+		})
+	}
+}
+
+func TestAllCallsLearnThatTheClientIsRejected(t *testing.T) {
+	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+		for _, m := range members {
+			m.on(anyRPC, answerStatus(http.StatusUnauthorized))
+		}
+		ctx := within(t, 25*time.Second)
+		concurrently(300, ms, func() { wantResult(t, getLock(ctx, c), ErrPermissionDenied) })
+		wantResult(t, ctx.Err(), nil)
+	})
+}
+
+func TestConcurrentWritesShareAProbe(t *testing.T) {
+	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+		time.Sleep(time.Minute)
+		members[0].on(probeRPC, answerAfter(500*ms))
+		concurrently(100, ms, func() { wantResult(t, write(t.Context(), c), nil) })
+		members[0].wantCalls(t, probeRPC, "[0s 1m0s]")
+	})
+}
+
+func TestTimeoutNamesSilentMembers(t *testing.T) {
+	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+		for _, m := range members {
+			m.goDark()
+		}
+		if err := getLock(within(t, 3*time.Second), c); !strings.Contains(fmt.Sprint(err), ":1: no response") {
+			t.Errorf("got %v", err)
+		}
+	})
+}
+
 // A web firewall may object to one request, on every route.
 func TestFailingRequestDoesNotCancelOthers(t *testing.T) {
 	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
@@ -332,21 +389,41 @@ func TestFailingRequestDoesNotCancelOthers(t *testing.T) {
 }
 
 func TestOnlyTheFirstAttemptIsParked(t *testing.T) {
-	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
-		members[0].on("Acquire", answerAfter(never))
-		members[1].on("Acquire", func(w http.ResponseWriter, r *http.Request) {
-			body, _ := io.ReadAll(r.Body)
-			req := new(pb.AcquireRequest)
-			if err := proto.Unmarshal(body, req); err != nil || req.PollTimeout == nil || req.PollTimeout.AsDuration() > 0 {
-				t.Errorf("the retry is %v", req)
-			}
-			answerAfter(0)(w, r)
+	const ttl = 18 * time.Second // polls take 6 s
+	for name, test := range map[string]struct {
+		first       http.HandlerFunc
+		retriedOn   int
+		least, most time.Duration
+	}{
+		"silence":   {answerAfter(never), 1, 8 * time.Second, 8 * time.Second},
+		"no leader": {noLeader, 0, 0, minBackoff},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+				var attempts atomic.Int32
+				handle := func(w http.ResponseWriter, r *http.Request) {
+					if attempts.Add(1) == 1 {
+						test.first(w, r)
+						return
+					}
+					body, _ := io.ReadAll(r.Body)
+					req := new(pb.AcquireRequest)
+					_ = proto.Unmarshal(body, req)
+					if req.PollTimeout == nil || req.PollTimeout.AsDuration() > 0 {
+						t.Errorf("the retry is %v", req)
+					}
+					answerAfter(0)(w, r)
+				}
+				members[0].on("Acquire", handle)
+				members[test.retriedOn].on("Acquire", handle)
+				s := &Session{client: c, ctx: t.Context(), ttl: ttl}
+				_, err := s.sendPoll(within(t, time.Minute), new(pb.AcquireRequest), s.pollTimeout())
+				if took := time.Since(members[0].start); err != nil || took < test.least || took > test.most {
+					t.Errorf("got %v after %v", err, took)
+				}
+			})
 		})
-		s := &Session{client: c, ctx: t.Context(), ttl: 16 * time.Second}
-		_, err := s.sendPoll(t.Context(), new(pb.AcquireRequest), s.pollTimeout())
-		wantResult(t, err, nil)
-		members[1].wantCalls(t, "Acquire", fmt.Sprint([]time.Duration{s.pollTimeout() + 2*time.Second}))
-	})
+	}
 }
 
 func TestCallerWithShortTimeoutsLeavesSilentMembers(t *testing.T) {
@@ -369,6 +446,14 @@ func TestCallerWithShortTimeoutsLeavesSilentMembers(t *testing.T) {
 				}
 				if moved := err == nil; moved != test.moves {
 					t.Errorf("got %v, want moved = %t", err, test.moves)
+				}
+				if test.moves { // and then one route is enough again
+					before := countCalls(members, dials)
+					members[2].on("GetLock", answerAfter(time.Second))
+					wantResult(t, getLock(t.Context(), c), nil)
+					if n := countCalls(members, dials) - before; n > 0 {
+						t.Errorf("the next call has dialed %d times", n)
+					}
 				}
 			})
 		})
@@ -407,7 +492,8 @@ func TestSingleEndpointGetsNewConnections(t *testing.T) {
 		{noLeader, 3, 4 * time.Second},
 		{answerAfter(never), 2, 2 * time.Second},
 		{answerAfter(never), 3, 4 * time.Second},
-		{answerAfter(never), 6, 30 * time.Second},
+		{answerAfter(never), 4, 8 * time.Second},
+		{answerAfter(never), 6, 16 * time.Second},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFakeCluster(t, 1)

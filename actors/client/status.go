@@ -52,7 +52,9 @@ func (s *survey) run(ctx context.Context) {
 	defer stop()
 	stopSoon := sync.OnceFunc(func() { time.AfterFunc(statusGrace, stop) })
 	var askers sync.WaitGroup
-	for _, endpoint := range s.cfg.Endpoints {
+	// A single endpoint is asked twice, because it may be a load balancer with a frozen member.
+	for i := range max(2, len(s.cfg.Endpoints)) {
+		endpoint := s.cfg.Endpoints[i%len(s.cfg.Endpoints)]
 		askers.Go(func() {
 			s.keepAsking(ctx, endpoint, func(view *pb.ClusterStatus, err error) {
 				switch usable, complete := s.record(endpoint, view, err); {
@@ -69,16 +71,13 @@ func (s *survey) run(ctx context.Context) {
 
 // keepAsking asks an endpoint until it names a leader or ctx is done.
 func (s *survey) keepAsking(ctx context.Context, endpoint string, report func(*pb.ClusterStatus, error)) {
-	timeout := maxRetryAfter
 	for n := 1; ; n++ {
 		// Behind a load balancer, each new conn may reach another member.
 		c := newConn(ctx, s.cfg, endpoint, &s.resolver)
-		attempt, cancel := context.WithTimeout(ctx, timeout)
+		attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
 		resp, err := invoke[pb.GetClusterStatusResponse](
 			attempt, c, pbconnect.AdminServiceGetClusterStatusProcedure, &pb.GetClusterStatusRequest{})
-		if err != nil && attempt.Err() != nil {
-			timeout = min(2*timeout, attemptTimeout)
-		} else {
+		if err == nil || attempt.Err() == nil {
 			report(resp.GetCluster(), err)
 		}
 		cancel()

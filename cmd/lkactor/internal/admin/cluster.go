@@ -151,7 +151,7 @@ func checkLeader(cluster *pb.ClusterStatus) error {
 	return cli.Exitf(cli.ExitUnavailable, noLeader)
 }
 
-const dnsHint = "the DNS is slow or fails for its name, so check the members' name servers, and that it is running"
+const dnsHint = "the lookup of its name is slow or has failed; check the name servers, and that the member is running"
 
 // blamesDNS reports whether a member is unreachable, and the lookup of its name was slow or failed.
 func blamesDNS(m *pb.Member) bool {
