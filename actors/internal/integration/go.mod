@@ -1,5 +1,5 @@
-// This module holds the tests that need database drivers or a browser, so that those dependencies
-// stay out of the main module.
+// This module holds the tests that need database drivers, a browser or a network of their own, so
+// that their dependencies stay out of the main module.
 module github.com/leasekeeper/lkactor/actors/internal/integration
 
 go 1.26.0
@@ -16,7 +16,9 @@ require (
 	github.com/leasekeeper/lkactor v0.0.0-00010101000000-000000000000
 	github.com/lib/pq v1.12.3
 	github.com/ncruces/go-sqlite3 v0.37.0
+	golang.org/x/net v0.62.0
 	golang.org/x/sync v0.25.0
+	golang.org/x/sys v0.50.0
 	google.golang.org/protobuf v1.36.12
 	modernc.org/sqlite v1.62.0
 )
@@ -74,8 +76,6 @@ require (
 	go.opentelemetry.io/otel/trace v1.48.0 // indirect
 	go.uber.org/multierr v1.11.0 // indirect
 	go.uber.org/zap v1.28.0 // indirect
-	golang.org/x/net v0.62.0 // indirect
-	golang.org/x/sys v0.50.0 // indirect
 	golang.org/x/text v0.43.0 // indirect
 	golang.org/x/time v0.15.0 // indirect
 	google.golang.org/genproto/googleapis/api v0.0.0-20260803160001-6ac0973c030d // indirect
