@@ -542,7 +542,7 @@ def test_release_by_a_victim_raises_the_deadlock(sim, session):
         ({"limit": True}, "limit must be an integer"),
         ({"limit": 2**32}, "limit must be an integer"),
         ({"limit": "8"}, "limit must be an integer"),
-        ({"min_hold": float("inf")}, "infinite"),
+        ({"min_hold": float("inf")}, "limit, min_hold and max_queue must not be .* infinite"),
         ({"max_queue": 1.5}, "max_queue must be an integer"),
     ],
 )
