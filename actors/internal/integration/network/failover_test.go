@@ -5,10 +5,14 @@ package network
 import (
 	"cmp"
 	"fmt"
+	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 )
 
 // The leader's machine goes silent, and the jobs are far away.
@@ -88,17 +92,21 @@ func TestSafeTTL(t *testing.T) {
 		t.Skip("this is a measurement; start it with -ttl")
 	}
 	rtts := parseDurations(t, cmp.Or(*rttFlag, "0s,50ms,150ms,300ms,600ms"))
-	table := newTTLTable(rtts, parseDurations(t, *ttlFlag))
-	for run := range *runsFlag {
-		t.Run(fmt.Sprint("run", run+1), func(t *testing.T) {
-			for _, rtt := range rtts {
-				t.Run(rtt.String(), func(t *testing.T) {
-					t.Parallel()
-					table.measure(t, rtt)
-				})
-			}
+	ttls := parseDurations(t, *ttlFlag)
+	table := &ttlTable{rtts: rtts, ttls: ttls, cells: make(map[ttlCase]ttlResult)}
+
+	// With more jobs at once, the table would show the overload of this machine.
+	const maxJobsPerCPU = 36
+	jobsPerFailover := *jobsFlag * len(ttls)
+	var failovers errgroup.Group
+	failovers.SetLimit(max(1, maxJobsPerCPU*runtime.NumCPU()/jobsPerFailover))
+	for _, rtt := range slices.Repeat(rtts, *runsFlag) {
+		failovers.Go(func() error {
+			t.Run(rtt.String(), func(t *testing.T) { table.measure(t, rtt) })
+			return nil
 		})
 	}
+	failovers.Wait()
 	fmt.Print(table)
 }
 
@@ -119,10 +127,6 @@ type ttlResult struct {
 	warned     bool
 }
 
-func newTTLTable(rtts, ttls []time.Duration) *ttlTable {
-	return &ttlTable{rtts: rtts, ttls: ttls, cells: make(map[ttlCase]ttlResult)}
-}
-
 // measure adds the results of one failover to a row.
 func (table *ttlTable) measure(t *testing.T, rtt time.Duration) {
 	var kinds []kind
@@ -133,7 +137,6 @@ func (table *ttlTable) measure(t *testing.T, rtt time.Duration) {
 	}
 	c := startCluster(t, withTLS, distant(rtt))
 	c.startJobs(kinds)
-	time.Sleep(keepAliveInterval) // lets the jobs of the other rows start too
 	c.silenceLeader()
 	time.Sleep(longest)
 	for ttl, jobs := range c.finishJobs() {
