@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/spf13/pflag"
 
@@ -142,12 +143,14 @@ func (m *modeFlags) refuse(flag, which, format string) error {
 		"Replace --lock only for the locks %s:%s", flag, which, choices.String())
 }
 
-// semaphoreList matches a value such as "a=2,b=3".
-var semaphoreList = regexp.MustCompile(`^[^=,]+=\d+(,[^=,]+=\d+)+$`)
+// semaphoreList returns a pattern that matches a value such as "a=2,b=3".
+var semaphoreList = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^[^=,]+=\d+(,[^=,]+=\d+)+$`)
+})
 
 // parseSemaphore parses NAME=N. It splits at the last "=", because a name may contain others.
 func parseSemaphore(value string) (lockRequest, error) {
-	if semaphoreList.MatchString(value) {
+	if semaphoreList().MatchString(value) {
 		var flags []string
 		for item := range strings.SplitSeq(value, ",") {
 			flags = append(flags, "--semaphore "+shellWord(item))
