@@ -39,8 +39,8 @@ func distant(rtt time.Duration) geography {
 	return geography{jobRTT: rtt, memberRTT: *memberRTTFlag, loss: *lossFlag}
 }
 
-// silenceLeader cuts off the leader at the worst time for a job, which is just before its keepalive
-// arrives, and returns that time. Without random loss, it also starts the loss of badStarts.
+// silenceLeader cuts off the leader while the next keepalive is on its way, which is the worst time
+// for that job, and returns the time. Without random loss, it also starts the loss of badStarts.
 func (c *cluster) silenceLeader() time.Time {
 	leader := c.leader()
 	began := make(chan time.Time, 1)

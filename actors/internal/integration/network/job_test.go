@@ -107,8 +107,8 @@ type job struct {
 }
 
 // startJobs starts -jobs jobs of each kind, and returns once they hold their locks. Each member
-// gets an equal share, so three jobs of a kind cover all cases. If there are more, they start over
-// one keepalive interval, so that their keepalives have all phases.
+// gets an equal share, so three jobs of a kind cover all cases. They start over one keepalive
+// interval, so that their keepalives have different phases.
 func (c *cluster) startJobs(kinds []kind) {
 	for _, m := range c.members {
 		m.jobHost.run("nft -f -", fmt.Sprintf(`add table ip pin
@@ -116,8 +116,8 @@ func (c *cluster) startJobs(kinds []kind) {
 			add rule ip pin output ip daddr != %s tcp flags syn reject with tcp reset`, m.ip))
 	}
 	for i := range *jobsFlag {
-		if i > 0 && i%len(c.members) == 0 {
-			time.Sleep(keepAliveInterval * time.Duration(len(c.members)) / time.Duration(*jobsFlag))
+		if i > 0 {
+			time.Sleep(keepAliveInterval / time.Duration(*jobsFlag))
 		}
 		c.startEach(kinds, c.members[i%len(c.members)].jobHost)
 	}
