@@ -103,6 +103,16 @@ func (s *Session) keepAliveRequest() *pb.Request {
 	return &pb.Request{Op: &pb.Request_KeepAlive{KeepAlive: &pb.KeepAliveRequest{SessionId: s.id}}}
 }
 
+// newKeepAliveCall returns a call that reaches its third route within one interval. It does so even
+// if the latency is overestimated, because the job started on a busy machine.
+func (s *Session) newKeepAliveCall() *call {
+	c := s.client.newCall(s.ctx, s.keepAliveRequest(), s.keepAliveRetryAfter())
+	if c.race != nil {
+		c.race.maxStep = max(retransmitTimeout, (s.keepAliveInterval()-c.retryAfter)/2)
+	}
+	return c
+}
+
 // sendKeepAlive sends one keepalive and schedules the next (step 2).
 func (s *Session) sendKeepAlive() {
 	s.mu.Lock()
@@ -117,8 +127,8 @@ func (s *Session) sendKeepAlive() {
 		return
 	}
 
-	retryAfter := s.keepAliveRetryAfter()
-	c := s.client.newCall(s.ctx, s.keepAliveRequest(), retryAfter)
+	c := s.newKeepAliveCall()
+	retryAfter := c.retryAfter
 	s.mu.Lock()
 	s.keepAlive.call = c
 	s.mu.Unlock()

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -27,6 +28,7 @@ type race struct {
 	repeat   bool   // the next attempt takes the same route as the latest
 	latest   *route
 	running  []*route
+	maxStep  time.Duration    // limits t, unless it is 0
 	failures map[string]error // by endpoint
 }
 
@@ -80,7 +82,8 @@ func (r *race) next(retryAfter time.Duration) (*route, time.Duration) {
 		// In a larger cluster, several members can fail together. One more than those must be tried.
 		return r.latest, 0
 	default:
-		return r.latest, min(n.connectTime()<<min(others-n.minority(), maxDoublings), attemptTimeout)
+		step := min(n.connectTime(), cmp.Or(r.maxStep, attemptTimeout))
+		return r.latest, min(step<<min(others-n.minority(), maxDoublings), attemptTimeout)
 	}
 }
 

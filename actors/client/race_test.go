@@ -31,8 +31,8 @@ var (
 
 // keepAlive sends the keepalive of a session with the default TTL.
 func keepAlive(ctx context.Context, c *Client) (reply, error) {
-	s := &Session{client: c, ttl: defaultSessionTTL}
-	return c.newCall(c.ctx, s.keepAliveRequest(), s.keepAliveRetryAfter()).run(ctx)
+	s := &Session{client: c, ctx: c.ctx, ttl: defaultSessionTTL}
+	return s.newKeepAliveCall().run(ctx)
 }
 
 // concurrently calls fn n times, one call per interval, and waits for them.
@@ -123,7 +123,7 @@ func TestKeepAliveFindsAWayInTime(t *testing.T) {
 		"two dark members of five":       {5, 300 * ms, false, []int{0, 1}, 2775 * ms},
 		"silent connection":              {1, 0, true, nil, 3 * time.Second},
 		"and dark members":               {3, 0, true, []int{1, 2}, 4 * time.Second},
-		"and dark members at 300 ms":     {3, 300 * ms, true, []int{1, 2}, 4675 * ms},
+		"and dark members at 300 ms":     {3, 300 * ms, true, []int{1, 2}, 4337500 * time.Microsecond},
 		"and dark members, four of five": {5, 0, true, []int{1, 2, 3, 4}, 4 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -151,6 +151,19 @@ func TestKeepAliveFindsAWayInTime(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestSlowStartDoesNotDelayTheThirdRoute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeCluster(t, 3)
+		f.members[0].once(probeRPC, answerAfter(900*ms))
+		c := f.connect(t)
+		f.members[0].dropConns()
+		f.members[1].goDark()
+		f.members[2].goDark()
+		_, err := keepAlive(within(t, 4*time.Second), c)
+		wantResult(t, err, nil)
+	})
 }
 
 func TestLateAnswerCountsFromItsOwnAttempt(t *testing.T) {
@@ -282,7 +295,6 @@ func TestCallsShareANewRouteAndFollowTheWinnerAtOnce(t *testing.T) {
 			_, err := keepAlive(ctx, c)
 			wantResult(t, err, nil)
 		})
-		f.members[2].wantCalls(t, dials, "[]")
 	})
 }
 
