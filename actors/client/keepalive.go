@@ -108,7 +108,8 @@ func (s *Session) keepAliveRequest() *pb.Request {
 func (s *Session) newKeepAliveCall() *call {
 	c := s.client.newCall(s.ctx, s.keepAliveRequest(), s.keepAliveRetryAfter())
 	if c.race != nil {
-		c.race.maxStep = max(retransmitTimeout, (s.keepAliveInterval()-c.retryAfter)/2)
+		left := s.keepAliveInterval() - c.retryAfter
+		c.race.step = min(s.client.network.connectTime(), max(retransmitTimeout, left/2))
 	}
 	return c
 }

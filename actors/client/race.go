@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -19,8 +18,9 @@ import (
 //	A'                       |- t -|------------------------------------>
 //	C                              |--- 2t ---|------------------------->
 //
-// t is the network's connectTime. A' is a new connection to A. It comes early because A is the only
-// member that is known to be reachable, and a firewall may just have dropped its connection.
+// t is the step, usually the network's connectTime. A' is a new connection to A. It comes early
+// because A is the only member that is known to be reachable, and a firewall may just have dropped
+// its connection.
 type race struct {
 	network  *network
 	origin   *route // the current route, as the race last saw it
@@ -28,7 +28,7 @@ type race struct {
 	repeat   bool   // the next attempt takes the same route as the latest
 	latest   *route
 	running  []*route
-	maxStep  time.Duration    // limits t, unless it is 0
+	step     time.Duration
 	failures map[string]error // by endpoint
 }
 
@@ -39,8 +39,8 @@ func (n *network) minority() int { return max(1, (len(n.endpoints)-1)/2) }
 // except that the second route to origin's endpoint follows the first minority.
 func (n *network) routeAt(origin *route, position int) *route {
 	offset := position % len(n.routes)
-	early := n.minority() + 1
-	second := max(len(n.endpoints), early)
+	second := len(n.endpoints)
+	early := min(n.minority()+1, second)
 	switch {
 	case offset == early:
 		offset = second
@@ -82,8 +82,7 @@ func (r *race) next(retryAfter time.Duration) (*route, time.Duration) {
 		// In a larger cluster, several members can fail together. One more than those must be tried.
 		return r.latest, 0
 	default:
-		step := min(n.connectTime(), cmp.Or(r.maxStep, attemptTimeout))
-		return r.latest, min(step<<min(others-n.minority(), maxDoublings), attemptTimeout)
+		return r.latest, min(r.step<<min(others-n.minority(), maxDoublings), attemptTimeout)
 	}
 }
 
@@ -177,7 +176,9 @@ func (c *Client) verifiedConn(ctx context.Context) (*conn, error) {
 		if conn := n.verified(); conn != nil {
 			return conn, nil
 		}
-		probe := c.newCall(c.ctx, probeRequest, n.connectTime())
+		// The probe waits longer than a healthy member needs. A fleet that starts at once would
+		// otherwise slow the service down further with twice as many connections.
+		probe := c.newCall(c.ctx, probeRequest, max(n.connectTime(), maxRetryAfter))
 		probe.rejectionGrace = 0
 		_, err := probe.run(ctx)
 		// Any other rejection shows that the member works, for example that of a missing permission.

@@ -71,11 +71,11 @@ func TestResultOfDial(t *testing.T) {
 		{"ccp", limit, nil, 0, 35 * ms},
 		{"rrp", limit, nil, 0, 35 * ms},
 		{"rrs", limit, nil, 900 * ms, 935 * ms},
-		{"fpf", limit, nil, time.Second, time.Second},
-		{"cfp", limit, nil, time.Second, 1100 * ms},
-		{"ffp", limit, nil, 4 * time.Second, 4 * time.Second},
+		{"fpf", limit, nil, 2 * time.Second, 2 * time.Second},
+		{"cfp", limit, nil, 2 * time.Second, 2100 * ms},
+		{"ffp", limit, nil, 5 * time.Second, 5 * time.Second},
 		{"rrr", limit, ErrPermissionDenied, 0, 35 * ms},
-		{"rrf", limit, ErrPermissionDenied, time.Second, 1100 * ms},
+		{"rrf", limit, ErrPermissionDenied, 2 * time.Second, 2100 * ms},
 		{"rrf", 500 * ms, ErrPermissionDenied, 500 * ms, 500 * ms},
 		{"rcc", limit, context.DeadlineExceeded, limit, limit},
 		{"rrcc", limit, context.DeadlineExceeded, limit, limit},
@@ -500,12 +500,12 @@ func TestSingleEndpointGetsNewConnections(t *testing.T) {
 		most   time.Duration
 	}{
 		{answerStatus(http.StatusBadGateway), 9, 2 * time.Second},
-		{noLeader, 1, time.Second},
-		{noLeader, 3, 4 * time.Second},
-		{answerAfter(never), 2, 2 * time.Second},
-		{answerAfter(never), 3, 4 * time.Second},
-		{answerAfter(never), 4, 8 * time.Second},
-		{answerAfter(never), 6, 16 * time.Second},
+		{noLeader, 1, 2 * time.Second},
+		{noLeader, 3, 5 * time.Second},
+		{answerAfter(never), 2, 3 * time.Second},
+		{answerAfter(never), 3, 5 * time.Second},
+		{answerAfter(never), 4, 9 * time.Second},
+		{answerAfter(never), 6, 17 * time.Second},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFakeCluster(t, 1)
