@@ -88,14 +88,22 @@ type symbol struct {
 	Path   string     `json:"path"` // SVG path data, about ten pixels wide and centered on the origin
 }
 
+// These kinds have their own symbols, although package trace reports them as Granted and Released.
+const (
+	sharedLease      trace.Kind = "shared"
+	forcedRevocation trace.Kind = "forced"
+)
+
 var symbols = []symbol{
 	{trace.Granted, "holds the lock", "M-8-5H8V5H-8Z"},
+	{sharedLease, "holds a shared lease", "M-8-5H8V5H-8Z"},
 	{trace.Queued, "waits", "M-8-4H8V4H-8Z"},
 	{trace.Renewed, "renewed", "M-2.5-4L2 0L-2.5 4"},
 	{trace.Released, "released", "M-3 0a3 3 0 1 0 6 0a3 3 0 1 0-6 0Z"},
 	{trace.Expired, "expired", "M-8-4.5H0V4.5Z"},
 	{trace.Withdrawn, "left the queue", "M-4 0H4"},
 	{trace.Revoked, "revoked", "M0-4L4 0L0 4L-4 0Z"},
+	{forcedRevocation, "revoked by force", "M0-5L5 0L0 5L-5 0Z"},
 	{trace.MinHoldStarted, "minimum hold", "M-2-4V4M2-4V4"},
 	{trace.Result, "read or inspect", "M-2 0a2 2 0 1 0 4 0a2 2 0 1 0-4 0Z"},
 	{trace.Failed, "request rejected", "M-3-3L3 3M3-3L-3 3"},
@@ -148,7 +156,7 @@ func (c *Chart) Add(e *trace.Event, visible bool) error {
 	if e.Kind != trace.Granted && e.Kind != trace.Queued {
 		l := c.lane(e.Lock)
 		l.Markers = append(l.Markers, &marker{
-			Kind:    e.Kind,
+			Kind:    markerKind(e),
 			At:      e.At.Seconds(),
 			Client:  escape.Terminal(e.Client),
 			Label:   label(e),
@@ -159,6 +167,13 @@ func (c *Chart) Add(e *trace.Event, visible bool) error {
 		})
 	}
 	return nil
+}
+
+func markerKind(e *trace.Event) trace.Kind {
+	if e.Kind == trace.Released && e.Loss != nil {
+		return forcedRevocation
+	}
+	return e.Kind
 }
 
 // endBars ends all bars at a gap in the history. The snapshot after the gap starts new ones.
@@ -293,8 +308,12 @@ func (c *Chart) layout() (*layout, error) {
 		l := c.lanes[lock]
 		l.assignRows()
 		out.Lanes = append(out.Lanes, l)
-		if slices.ContainsFunc(l.Bars, func(b *bar) bool { return b.Wait }) {
-			used[trace.Queued] = true
+		for _, b := range l.Bars {
+			if b.Wait {
+				used[trace.Queued] = true
+			} else if b.Shared {
+				used[sharedLease] = true
+			}
 		}
 		for _, m := range l.Markers {
 			used[m.Kind] = true

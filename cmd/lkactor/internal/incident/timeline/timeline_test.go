@@ -53,6 +53,21 @@ func TestLayout(t *testing.T) {
 	}
 }
 
+func TestLegendExplainsSharedLeases(t *testing.T) {
+	for log, want := range map[string]bool{
+		`[["acquire",0,"r","L",5,"shared"]]`:                          true,
+		`[["acquire",0,"w","L",5], ["acquire",1,"r","L",5,"shared"]]`: false, // the reader only waits
+	} {
+		var svg strings.Builder
+		if err := chartOf(t, log).WriteSVG(&svg); err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Contains(svg.String(), "holds a shared lease"); got != want {
+			t.Errorf("%s: the legend has the shared lease: %v, want %v", log, got, want)
+		}
+	}
+}
+
 func TestSVGIsWellFormed(t *testing.T) {
 	for _, log := range []string{
 		`[["acquire",0,"<script>&\u0000\uffff","]]></svg>",5], ["write",1,"]]></svg>","\"><script>","v",1]]`,

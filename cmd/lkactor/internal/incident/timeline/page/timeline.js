@@ -204,11 +204,13 @@ function applyFilter() {
 
 function listProblems() {
   const panel = d3.select("#problems").text("");
-  const none = lanes.length ? "No stale writes or deadlocks" : "No lock or client matches";
+  const none = lanes.length ? "No problems" : "No lock or client matches";
   panel.append("h2").text(problems.length ? `Problems (${problems.length})` : none);
   const listed = problems.slice(0, MAX_LISTED_PROBLEMS);
   const rows = panel.append("ul").selectAll("li").data(listed).join("li");
-  rows.append("button").text((problem) => problem.text).on("click", (_, problem) => select(problem));
+  const buttons = rows.append("button").on("click", (_, problem) => select(problem));
+  buttons.append("strong").text((problem) => problem.lane.name);
+  buttons.append("span").text((problem) => problem.text);
   d3.select("#next-problem").property("disabled", problems.length === 0);
 }
 
