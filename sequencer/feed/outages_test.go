@@ -1,12 +1,14 @@
 package feed
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/internal/machinetest"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -109,6 +111,12 @@ func TestA6_ExpiryIsBlamedOnTheRightParty(t *testing.T) {
 			n.request(0, &pb.Request{Op: &pb.Request_Revoke{Revoke: &pb.RevokeRequest{Lock: "L", Token: 1}}})
 			n.newLeader(20, 0)
 		}, 15, 0, 1},
+		{"a revocation before a restart, after which the job gives up", func(n *night) {
+			n.request(0, &pb.Request{Op: &pb.Request_Revoke{Revoke: &pb.RevokeRequest{Lock: "L", Token: 1}}})
+			n.newLeader(1, 15)
+			n.keepAlive(2)
+			n.giveUp(3)
+		}, 17, 0, 1},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			n := newNight(t)
@@ -131,6 +139,20 @@ func TestA6_ExpiryIsBlamedOnTheRightParty(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestA6_TimelineCountsTheTimeOfARestart(t *testing.T) {
+	n := newNight(t)
+	n.giveUp(1)
+	n.Acquire("next", "L")
+	n.newLeader(2, 600)
+	n.tick(3)
+	n.Close("next")
+	describe := func(x *pb.Interval) string {
+		return fmt.Sprintf("%s held for %v until %v ago", x.Session.Name, x.Duration.AsDuration(), x.EndedAgo.AsDuration())
+	}
+	machinetest.WantLines(t, n.timeline("L"), describe,
+		"job held for 1s until 10m2s ago", "next held for 10m2s until 0s ago")
 }
 
 func TestA6_WitnessIsBounded(t *testing.T) {

@@ -61,13 +61,23 @@ func (p *problems) record(e *loggedEvent, revision uint64, witness *Witness) {
 	case e.Type == lease.EventWriteRejected:
 		buffer = &p.rejectedWrites
 		bytes += len(e.Detail.Key)
-	case e.Cause == lease.CauseRevoked && (e.Type == lease.EventRevoked || e.Type == lease.EventLeaseEnded):
+	case isRevocation(&e.Event):
 		buffer = &p.revocations
 		bytes += wire.SessionSize(e.Client)
 	default:
 		return
 	}
 	buffer.add(problem{*e, revision, outage}, bytes, maxProblems, maxProblemBytes)
+}
+
+// isRevocation reports whether a user has revoked a lease, ended one by force, or canceled a wait
+// by revoking its session.
+func isRevocation(e *lease.Event) bool {
+	switch e.Type {
+	case lease.EventRevoked, lease.EventLeaseEnded, lease.EventWithdrawn:
+		return e.Cause == lease.CauseRevoked
+	}
+	return false
 }
 
 // ListProblems returns the recent deadlocks, expiries, revocations and rejected writes, and the

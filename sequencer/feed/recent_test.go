@@ -90,12 +90,16 @@ func TestA6_RevocationsNameTheirUser(t *testing.T) {
 		req := &pb.Request{Op: &pb.Request_Revoke{Revoke: &pb.RevokeRequest{Lock: "L", Token: 1, Force: force}}}
 		f.Apply(&pb.Command{User: user, Kind: &pb.Command_Request{Request: req}})
 	}
+	waiter := &pb.RevokeSessionRequest{SessionId: "L-waiter0"}
+	f.Apply(&pb.Command{User: "ines", Kind: &pb.Command_Request{
+		Request: &pb.Request{Op: &pb.Request_RevokeSession{RevokeSession: waiter}},
+	}})
 	revoke("maria", false)
 	revoke("omar", true)
 	resp, _ := f.feed.ListProblems(nil, f.Now(), access.Local())
 	describe := func(e *pb.Event) string { return describeProblem(e) + " by " + e.User }
 	machinetest.WantLines(t, resp.GetListProblems().Revocations, describe,
-		"LEASE_ENDED L L by omar", "REVOKED L L by maria")
+		"LEASE_ENDED L L by omar", "REVOKED L L by maria", "WITHDRAWN L L-waiter0 by ines")
 }
 
 func TestA6_TimelineOutlivesOtherEvents(t *testing.T) {

@@ -2,7 +2,6 @@ package feed
 
 import (
 	"container/list"
-	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
@@ -91,7 +90,8 @@ func (ts *timelines) drop(lock string) {
 }
 
 // Timeline returns the recent leases and waits of a lock, in the order in which they ended (A6).
-// The instant now must not precede the newest event.
+// Their durations include outages in which the engine's clock stood still, so that they can be
+// converted to times of day. The instant now must not precede the newest event.
 func (f *Feed) Timeline(lock string, now lease.Instant) []*pb.Interval {
 	t := f.timelines.byLock[lock]
 	if t == nil {
@@ -100,8 +100,8 @@ func (f *Feed) Timeline(lock string, now lease.Instant) []*pb.Interval {
 	var out []*pb.Interval
 	for i := range t.len {
 		past := t.at(i).item
-		duration := time.Duration(past.end.Sub(past.start))
-		endedAgo := time.Duration(now.Sub(past.end))
+		duration := f.witness.length(span{past.start, past.end})
+		endedAgo := f.witness.length(span{past.end, now})
 		out = append(out, &pb.Interval{
 			Session:  wire.Session(past.client),
 			Token:    int64(past.token),

@@ -2174,6 +2174,7 @@ type ListProblemsResponse struct {
 	// only the service's first 8,192 are examined. max_revision does not apply to them.
 	RefusingLeases []*RefusingLease `protobuf:"bytes,4,rep,name=refusing_leases,json=refusingLeases,proto3" json:"refusing_leases,omitempty"`
 	// The leases that a user has revoked: EVENT_TYPE_REVOKED, or EVENT_TYPE_LEASE_ENDED for force.
+	// A wait that ended because its session was revoked is EVENT_TYPE_WITHDRAWN.
 	Revocations   []*Event `protobuf:"bytes,5,rep,name=revocations,proto3" json:"revocations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
