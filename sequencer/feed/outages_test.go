@@ -149,7 +149,8 @@ func TestA6_TimelineCountsTheTimeOfARestart(t *testing.T) {
 	n.tick(3)
 	n.Close("next")
 	describe := func(x *pb.Interval) string {
-		return fmt.Sprintf("%s held for %v until %v ago", x.Session.Name, x.Duration.AsDuration(), x.EndedAgo.AsDuration())
+		held := x.Duration.AsDuration()
+		return fmt.Sprintf("%s held for %v until %v ago", x.Session.Name, held, x.EndedAgo.AsDuration())
 	}
 	machinetest.WantLines(t, n.timeline("L"), describe,
 		"job held for 1s until 10m2s ago", "next held for 10m2s until 0s ago")

@@ -43,6 +43,25 @@ export function duration(value) {
 /** Formats elapsed seconds as "5s ago". */
 export const ago = (value) => (seconds(value) < 1 ? "just now" : `${duration(value)} ago`);
 
+/** The browser's time zone, such as "Europe/Berlin". All times of day are in this zone. */
+export const { timeZone } = Intl.DateTimeFormat().resolvedOptions();
+
+const twoDigits = (...numbers) => numbers.map((n) => String(n).padStart(2, "0"));
+
+/**
+ * Formats an API timestamp or a time in milliseconds as "14:05:09", or as "2026-03-01 14:05:09" if
+ * it is not today.
+ */
+export function timeOfDay(value) {
+  const time = new Date(value);
+  const day = (date) => twoDigits(date.getFullYear(), date.getMonth() + 1, date.getDate()).join("-");
+  const clock = twoDigits(time.getHours(), time.getMinutes(), time.getSeconds()).join(":");
+  return day(time) === day(new Date(serverNow())) ? clock : `${day(time)} ${clock}`;
+}
+
+/** Returns the time of day at which a duration in the current page's data began. */
+export const timeBefore = ({ loadedAt }, value) => timeOfDay(loadedAt - 1000 * seconds(value));
+
 /** Formats a number with thousands separators and at most one decimal. */
 export const number = (n) => n.toLocaleString("en-US", { maximumFractionDigits: 1 });
 

@@ -7,7 +7,7 @@
 //   load(params)     fetches its data
 //   view(app, data)  returns its content
 
-import { call, callAdmin, ignore, seesCluster } from "./api.js";
+import { call, callAdmin, ignore, seesCluster, serverNow } from "./api.js";
 import { render } from "./dom.js";
 import { printable } from "./format.js";
 import * as deadlock from "./pages/deadlock.js";
@@ -33,6 +33,8 @@ const app = {
   user: undefined,
   /** The cluster's status. It is null for an in-memory server, and undefined if it is unknown. */
   cluster: undefined,
+  /** The server's time in milliseconds when the page's data was loaded. */
+  loadedAt: undefined,
   /** Why the last attempt to load the page failed, if it did. */
   error: undefined,
   /** Loads the page again without waiting for the next poll. */
@@ -46,7 +48,7 @@ const app = {
 };
 
 let page;
-let loaded; // {data, time} of the last successful load
+let loaded; // {data} of the last successful load
 let stopPage;
 let stopCluster;
 
@@ -54,7 +56,7 @@ function draw() {
   const title = needsLogin() ? "Sign in" : page.title(app, loaded?.data);
   document.title = `${printable(title)} · lkactor`;
   render(document.getElementById("header"), header(app, page.section));
-  render(document.getElementById("banner"), loaded && app.error && outageBanner(app.error, loaded.time));
+  render(document.getElementById("banner"), loaded && app.error && outageBanner(app.error, app.loadedAt));
   render(document.getElementById("page"), content(title));
 }
 
@@ -79,8 +81,12 @@ function reload() {
 
 function onLoad({ value, error }) {
   app.error = error;
-  if (!error) loaded = { data: value, time: new Date() };
-  else if (!isTransient(error)) loaded = undefined;
+  if (!error) {
+    loaded = { data: value };
+    app.loadedAt = serverNow();
+  } else if (!isTransient(error)) {
+    loaded = undefined;
+  }
   if (needsLogin()) {
     app.user = undefined;
     stopPage(); // stop polling, because the server logs every failed login

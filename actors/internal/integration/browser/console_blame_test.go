@@ -171,6 +171,7 @@ func TestConsoleBlamesTheRightJob(t *testing.T) {
 	}
 
 	history.job(600, "reader", "h").request(600, sharedRequest("config"))
+	history.job(595, "auditor", "h").request(595, sharedRequest("config"))
 	history.job(590, "writer", "h", "config")
 	history.job(580, "late-reader", "h").request(580, sharedRequest("config"))
 
@@ -185,6 +186,10 @@ func TestConsoleBlamesTheRightJob(t *testing.T) {
 	history.job(430, "hung", "h", "import")
 	revoke := &pb.RevokeRequest{Lock: "import", Token: 1}
 	history.add(420, &pb.Request{Op: &pb.Request_Revoke{Revoke: revoke}}).User = "maria"
+
+	history.job(415, "stuck", "h", "import")
+	revokeWait := &pb.RevokeSessionRequest{SessionId: jobID("stuck", "h")}
+	history.add(410, &pb.Request{Op: &pb.Request_RevokeSession{RevokeSession: revokeWait}}).User = "omar"
 
 	history.job(400, "odd-names", "h", "(redacted)", " ", "\u3164")
 	s := history.serve(t, server.Config{Authenticate: byRole})
@@ -217,12 +222,16 @@ func TestConsoleBlamesTheRightJob(t *testing.T) {
 	p.awaitText(".graph", "behind writer")
 	p.wantText(".graph .root", "reader")
 	p.screenshot("session-behind")
+	p.visit(sessionPage("writer", "h"))
+	p.awaitText(".graph .self", "writer")
+	p.wantText(".callout", "reader on h has held config", "auditor on h has held config")
 
 	p.visit("#/problems")
 	p.awaitText("main", "A job of user intruder tried to write key k under data with token 1, last held by expired")
 	p.wantText("main", "when its keepalives stopped", "when the lock service was unavailable for up to 20s")
 	p.visit("#/lock?name=import")
 	p.awaitText("[data-key='Recent problems']", "User maria revoked import")
+	p.wantText("[data-key='Recent problems']", "Wait revoked", "User omar revoked stuck on h while it waited for import")
 
 	p.visit(sessionPage("odd-names", "h"))
 	p.awaitText("td a.lock", `\u{20} (redacted) \u{3164}`)

@@ -85,7 +85,7 @@ func TestConsolePages(t *testing.T) {
 		want           []string
 	}{
 		{"overview", "", []string{
-			"Sessions 72 Held locks 2,015 Contended locks 13 Waiters 20 longest 3", "Leader for", "/s over 1m",
+			"Sessions 72 Held locks 2,015 Contended locks 13 Waiters 20 longest 3", "Leader since", "/s over 1m",
 			"Wait of granted requests",
 			"schema-migration db-ops-02 warehouse/schema", "8 deep", "train-ranker-1 +3",
 			"export-us-west batch-11 exports/daily",

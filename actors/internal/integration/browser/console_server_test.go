@@ -103,10 +103,9 @@ func byRole(r *http.Request) (*access.User, error) {
 	return &access.User{Name: "ops", Roles: map[string]access.Role{prefix: role}, Quota: access.UserQuota()}, nil
 }
 
-// startCluster starts three members, and returns them with the leader first.
-func startCluster(t *testing.T) (members []*consoleServer) {
-	addresses := make(map[string]string)
-	var reserved []net.Listener
+// reservePorts returns the addresses of the members locks-1 to locks-3, and a listener on each.
+func reservePorts() (addresses map[string]string, reserved []net.Listener) {
+	addresses = make(map[string]string)
 	for len(reserved) < 3 { // below the ephemeral range, so that the ports stay free
 		port := 26_000 + rand.IntN(1000)
 		l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port))
@@ -116,7 +115,12 @@ func startCluster(t *testing.T) (members []*consoleServer) {
 		reserved = append(reserved, l)
 		addresses[fmt.Sprint("locks-", len(reserved))] = l.Addr().String()
 	}
+	return addresses, reserved
+}
 
+// startCluster starts three members, and returns them with the leader first.
+func startCluster(t *testing.T) (members []*consoleServer) {
+	addresses, reserved := reservePorts()
 	var journals []*durable.Journal
 	for i, l := range reserved {
 		l.Close()
@@ -140,6 +144,26 @@ func startCluster(t *testing.T) (members []*consoleServer) {
 	}
 	t.Fatal("the cluster has no leader")
 	return nil
+}
+
+// startGrowingCluster turns a single server into the member locks-1, and starts the servers locks-2
+// and locks-3 without adding them. It returns locks-1.
+func startGrowingCluster(t *testing.T) *consoleServer {
+	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir()}
+	single, err := durable.Open(dirs[0], durable.Options{Member: "locks-1"})
+	must(t, err)
+	startServer(t, single, server.Config{Journal: single}).stop()
+
+	var servers []*consoleServer
+	addresses, reserved := reservePorts()
+	for i, l := range reserved {
+		l.Close()
+		cluster := &durable.Cluster{Members: addresses, Timeout: 2 * time.Second}
+		journal, err := durable.Open(dirs[i], durable.Options{Member: fmt.Sprint("locks-", i+1), Cluster: cluster})
+		must(t, err)
+		servers = append(servers, startServer(t, journal, server.Config{Journal: journal}))
+	}
+	return servers[0]
 }
 
 // A proxy serves a console under a path of its own, and can hold up or fail its calls.

@@ -341,6 +341,17 @@ func TestConsoleLeaderChange(t *testing.T) {
 	p.await("window.samePage")
 }
 
+func TestConsoleServersThatWereNeverAdded(t *testing.T) {
+	t.Parallel()
+	p := openConsole(t, startGrowingCluster(t).url, "")
+	p.awaitText(".members [data-key=locks-1]", "Leader")
+	p.wantText("header", "Degraded")
+	p.wantText(".members [data-key=locks-2]", "Never added")
+	p.wantText("[data-key=Cluster]", "locks-3 is configured, but is not a member", "cluster add locks-3 127.0.0.1:")
+	p.wantNoOverflow("never-added")
+	p.screenshot("overview-never-added")
+}
+
 func TestConsoleHostileNames(t *testing.T) {
 	t.Parallel()
 	const markup = `<img src=x onerror="window.hacked=1"><script>window.hacked=1</script>'"&amp;`

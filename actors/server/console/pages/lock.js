@@ -1,6 +1,6 @@
 import { call, ignore, isAdmin } from "../api.js";
 import { h } from "../dom.js";
-import { ago, duration, enumText, number } from "../format.js";
+import { duration, enumText, number, timeBefore } from "../format.js";
 import { href } from "../route.js";
 import { rootCallout } from "../ui/chain.js";
 import { badge, card, columns, heading, icon, none, note, omitted, table, tiles } from "../ui/components.js";
@@ -55,10 +55,10 @@ export function view(app, { lock, intervals, problems, chain }) {
       { label: "Last token", value: lock.lastToken },
     ]),
     lock.holderCount > 0 && holdersCard(app, lock),
-    lock.waiterCount > 0 && queueCard(lock),
+    lock.waiterCount > 0 && queueCard(app, lock),
     hasTimeline && card("Timeline", timelineLegend(), timeline(lock, intervals, problems.rejectedWrites)),
     columns(
-      historyCard(lock, intervals),
+      historyCard(app, lock, intervals),
       card("Recent problems", null, problemList(allProblems(problems), problems.expiries)),
     ),
   ];
@@ -90,6 +90,7 @@ function holdersCard(app, lock) {
       ["Metadata", ({ session }) => metadata(session), "optional"],
       lock.limit > 0 && ["Slot", ({ lease }) => lease.slot ?? none(), "number"],
       ["Token", ({ lease }) => lease.token, "number"],
+      ["Since", ({ heldFor }) => timeBefore(app, heldFor), "number"],
       ["Held for", ({ heldFor }) => duration(heldFor), "number"],
       ["Expires in", ({ lease }) => duration(lease.remaining), "number"],
       isAdmin(app.user, lock.name) && ["Action", (holder) => revokeLeaseButton(app, holder), "number action"],
@@ -98,7 +99,7 @@ function holdersCard(app, lock) {
   );
 }
 
-function queueCard(lock) {
+function queueCard(app, lock) {
   const waiters = lock.waiters.slice(0, pageSize);
   return card(
     "Queue",
@@ -108,13 +109,14 @@ function queueCard(lock) {
       ["Host", ({ session }) => host(session)],
       ["Metadata", ({ session }) => metadata(session), "optional"],
       ["Mode", ({ mode, limit }) => (limit ? `semaphore of ${limit}` : enumText(mode)), "fit"],
+      ["Since", ({ waitedFor }) => timeBefore(app, waitedFor), "number"],
       ["Waiting for", ({ waitedFor }) => duration(waitedFor), "number"],
     ]),
     omitted(waiters.length, lock.waiterCount),
   );
 }
 
-function historyCard(lock, intervals) {
+function historyCard(app, lock, intervals) {
   const ended = intervals.filter(({ cause }) => cause !== "CAUSE_UNSPECIFIED").reverse();
   if (!ended.length) return card("History", null, note("No lease has ended recently."));
   const outcome = (interval) => {
@@ -136,7 +138,7 @@ function historyCard(lock, intervals) {
       ["Outcome", outcome, "fit"],
       ["Token", ({ token }) => (token === "0" ? none() : token), "number"],
       ["Duration", (interval) => duration(interval.duration), "number"],
-      ["Ended", ({ endedAgo }) => ago(endedAgo), "number"],
+      ["Ended", ({ endedAgo }) => timeBefore(app, endedAgo), "number"],
     ]),
   );
 }

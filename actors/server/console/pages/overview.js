@@ -36,7 +36,7 @@ export function view(app, { stats, problems, inUse }) {
     heading("Overview", { status: !stats.totals && muted("Totals and charts require a role on the empty prefix.") }),
     stats.totals && [
       totalTiles(stats),
-      h("div", { class: "thirds activity", key: "thirds" }, charts(stats), clusterCard(app.cluster)),
+      h("div", { class: "thirds activity", key: "thirds" }, charts(app, stats), clusterCard(app.cluster)),
     ],
     columns(inUse ? rootsCard(stats) : empty, problemsCard),
   ];
@@ -55,7 +55,7 @@ const totalTiles = ({ totals }) =>
     },
   ]);
 
-function charts({ samples, samplePeriod }) {
+function charts(app, { samples, samplePeriod }) {
   const period = seconds(samplePeriod);
   const recent = samples.slice(-recentSamples);
   const grants = recent.reduce((sum, sample) => sum + sample.grants, 0);
@@ -73,12 +73,12 @@ function charts({ samples, samplePeriod }) {
     card(
       "Grant rate",
       figure(perSecond(grants / recent.length / period), "over"),
-      chart(rates, { period, format: perSecond }),
+      chart(app, rates, { period, format: perSecond }),
     ),
     card(
       "Wait of granted requests",
       figure(duration(waited / (grants || 1)), "mean over"),
-      chart(waits, { period, format: duration, scale, caption: "longest and mean, log scale" }),
+      chart(app, waits, { period, format: duration, scale, caption: "longest and mean, log scale" }),
     ),
   ];
 }

@@ -25,7 +25,7 @@ export function view(app, { deadlocks, expiries, revocations, rejectedWrites }) 
       { class: "halves top", key: "lists" },
       list("Deadlock victims", deadlocks),
       list("Expired leases", expiries),
-      list("Revoked leases", revocations),
+      list("Revoked leases and waits", revocations),
       list("Rejected writes", rejectedWrites, "Covers only the built-in store, not what your own stores reject."),
     ),
   ];

@@ -3,7 +3,7 @@
 // are the circular holders of a semaphore, at which the chain would return to that semaphore (N11).
 
 import { h } from "../dom.js";
-import { count, duration, number } from "../format.js";
+import { count, duration, number, timeBefore } from "../format.js";
 import { href } from "../route.js";
 import { icon } from "./components.js";
 import { graph, lockNode, sessionNode, textNode } from "./graph.js";
@@ -83,7 +83,7 @@ function describeRoot(app, holder) {
   const { session, lease, heldFor } = holder;
   const text = [
     h("strong", {}, sessionOnHost(session)),
-    [" has held ", lockLink(lease.lock), ` for ${duration(heldFor)}.`],
+    [" has held ", lockLink(lease.lock), ` for ${duration(heldFor)}, since ${timeBefore(app, heldFor)}.`],
     lease.revoked && ` The lease is revoked, and expires in ${duration(lease.remaining)}.`,
   ];
   return { key: `${session.id} ${lease.lock}`, text, action: revokeLeaseButton(app, holder) };

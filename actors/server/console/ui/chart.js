@@ -1,12 +1,12 @@
 import { h } from "../dom.js";
-import { ago, duration } from "../format.js";
+import { duration, timeBefore } from "../format.js";
 
 /**
  * Returns an area chart of values that are period seconds apart, oldest first. Each series is
  * {label, values, className}. The function format converts a value to text, and scale converts it
  * to a relative height.
  */
-export function chart(series, { period, format, scale = (value) => value, caption }) {
+export function chart(app, series, { period, format, scale = (value) => value, caption }) {
   const length = series[0].values.length;
   const peak = Math.max(...series.flatMap(({ values }) => values));
   const fullHeight = scale(peak) || 1;
@@ -22,7 +22,7 @@ export function chart(series, { period, format, scale = (value) => value, captio
   const tooltips = Array.from({ length }, (_, i) => {
     const text = series.map(({ label, values }) => `${label} ${format(values[i])}`).join(", ");
     const age = (length - i) * period;
-    return h("rect", { x: i - 0.5, width: 1, height: 1 }, h("title", {}, `${ago(age)}: ${text}`));
+    return h("rect", { x: i - 0.5, width: 1, height: 1 }, h("title", {}, `${timeBefore(app, age)}: ${text}`));
   });
 
   const span = duration(length * period);
@@ -35,7 +35,7 @@ export function chart(series, { period, format, scale = (value) => value, captio
     h(
       "div",
       { class: "axis" },
-      [`${span} ago`, caption, "now"].map((text) => h("span", {}, text)),
+      [timeBefore(app, length * period), caption, "now"].map((text) => h("span", {}, text)),
     ),
   );
 }

@@ -1,5 +1,5 @@
 import { h } from "../dom.js";
-import { duration, number, secondsSince } from "../format.js";
+import { number, timeOfDay } from "../format.js";
 import { badge, card, muted, note } from "./components.js";
 import { name } from "./names.js";
 
@@ -7,9 +7,10 @@ import { name } from "./names.js";
 const maxHealthyLag = 1000;
 
 /** Summarizes a ClusterStatus as {tone, text}. */
-export function clusterHealth({ leader, members }) {
+export function clusterHealth({ leader, members, notAdded }) {
   if (!leader) return { tone: "bad", text: "No leader" };
-  const degraded = members.some((member) => member.error || member.problem || member.lag > maxHealthyLag);
+  const isImpaired = (member) => member.error || member.problem || !member.voter || member.lag > maxHealthyLag;
+  const degraded = members.some(isImpaired) || notAdded.length > 0;
   return degraded ? { tone: "waiting", text: "Degraded" } : { tone: "good", text: "Healthy" };
 }
 
@@ -24,27 +25,35 @@ export function clusterCard(cluster) {
     );
   }
   const { tone, text } = clusterHealth(cluster);
-  const members = cluster.members.map((member) => {
-    const role = memberRole(member, cluster);
-    return h(
-      "li",
-      { key: member.name, title: member.error || member.problem || undefined },
-      h("span", { class: `dot ${role.tone}` }),
-      h("strong", {}, name(member.name)),
-      muted(member.address),
-      h("span", { class: "role" }, role.text),
-    );
-  });
-  return card("Cluster", badge(tone, text), h("ul", { class: "members" }, members));
+  const rows = [
+    cluster.members.map((member) => memberRow(member, memberRole(member, cluster))),
+    cluster.notAdded.map((server) => memberRow(server, { tone: "bad", text: "Never added" })),
+  ];
+  return card("Cluster", badge(tone, text), h("ul", { class: "members" }, rows), cluster.notAdded.map(howToAdd));
 }
+
+const memberRow = (member, role) =>
+  h(
+    "li",
+    { key: member.name, title: member.error || member.problem || undefined },
+    h("span", { class: `dot ${role.tone}` }),
+    h("strong", {}, name(member.name)),
+    muted(member.address),
+    h("span", { class: "role" }, role.text),
+  );
+
+const howToAdd = (server) =>
+  note(
+    [name(server.name), " is configured, but is not a member. Start it and run "],
+    [h("code", {}, "lkactor cluster add ", name(server.name), " ", server.address), "."],
+  );
 
 function memberRole(member, { leader, leaderSince }) {
   if (member.error) return { tone: "bad", text: "Unreachable" };
   if (member.problem) return { tone: "bad", text: "Not serving" };
   if (member.name === leader) {
     if (!leaderSince) return { tone: "good", text: "Leader" };
-    const elapsed = Math.ceil(secondsSince(leaderSince));
-    return { tone: "good", text: `Leader for ${duration(elapsed)}` };
+    return { tone: "good", text: `Leader since ${timeOfDay(leaderSince)}` };
   }
   if (member.lag > maxHealthyLag) return { tone: "waiting", text: `${number(Number(member.lag))} entries behind` };
   return member.voter ? { tone: "good", text: "Follower" } : { tone: "waiting", text: "Catching up" };

@@ -1,5 +1,5 @@
 import { h } from "../dom.js";
-import { number } from "../format.js";
+import { number, timeZone } from "../format.js";
 
 // Outlines on a grid of 16 by 16.
 const icons = {
@@ -34,6 +34,7 @@ export const heading = (title, { parent, status, actions } = {}) =>
     { class: "heading", key: "heading" },
     parent && h("div", { class: "parent" }, h("a", { href: parent.href }, parent.text)),
     h("div", { class: "title" }, h("h1", {}, title), status),
+    h("div", { class: "zone muted" }, `Times in ${timeZone}`),
     actions && h("div", { class: "actions" }, actions),
   );
 

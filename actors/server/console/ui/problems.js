@@ -1,12 +1,12 @@
 import { h } from "../dom.js";
-import { ago, duration, secondsSince } from "../format.js";
+import { ago, duration, secondsSince, timeOfDay } from "../format.js";
 import { href } from "../route.js";
 import { icon, note } from "./components.js";
 import { lockLink, name, sessionOnHost } from "./names.js";
 
-/** Returns how long ago an event happened. Its tooltip has the time. */
+/** Returns the time of an event, and how long ago that was. */
 export const when = ({ time }) =>
-  time && h("time", { datetime: time, title: new Date(time).toLocaleString() }, ago(secondsSince(time)));
+  time && h("time", { datetime: time }, timeOfDay(time), " · ", h("span", {}, ago(secondsSince(time))));
 
 /** Returns the events of a ListProblems response, newest first. */
 export const allProblems = ({ deadlocks, expiries, revocations, rejectedWrites }) =>
@@ -37,9 +37,13 @@ function describe(event, expiries) {
     return { tone: "bad", iconName: "cycle", title: "Deadlock victim", text };
   }
   if (event.cause === "CAUSE_REVOKED") {
+    const user = event.user ? ["User ", name(event.user)] : "An operator";
+    if (type === "EVENT_TYPE_WITHDRAWN") {
+      const text = [user, " revoked ", sessionOnHost(session), " while it waited for ", lockLink(lock), "."];
+      return { tone: "bad", iconName: "alert", title: "Wait revoked", text };
+    }
     const text = [
-      event.user ? ["User ", name(event.user)] : "An operator",
-      [" revoked ", lockLink(lock), ` (token\u00a0${token}) from `, sessionOnHost(session)],
+      [user, " revoked ", lockLink(lock), ` (token\u00a0${token}) from `, sessionOnHost(session)],
       type === "EVENT_TYPE_LEASE_ENDED" ? " by force." : ".",
     ];
     return { tone: "bad", iconName: "alert", title: "Lease revoked", text };

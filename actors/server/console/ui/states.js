@@ -2,7 +2,7 @@
 
 import { login } from "../api.js";
 import { h, render } from "../dom.js";
-import { printable } from "../format.js";
+import { printable, timeOfDay } from "../format.js";
 import { href } from "../route.js";
 import { clusterCard } from "./cluster.js";
 import { heading, icon, message } from "./components.js";
@@ -26,7 +26,7 @@ export const outageBanner = (error, loadedAt) =>
       "span",
       {},
       h("strong", {}, `${transientErrors.get(error.code)}. `),
-      `This is the state at ${loadedAt.toLocaleTimeString()}. Retrying.`,
+      `This is the state at ${timeOfDay(loadedAt)}. Retrying.`,
     ),
   );
 
