@@ -92,7 +92,7 @@ func (c *Client) newCall(owner context.Context, req *pb.Request, retryAfter time
 	if !idempotent(req) {
 		call.retryAfter = writeTimeout
 	} else if c.network != nil {
-		call.race = &race{network: c.network, step: c.network.connectTime()}
+		call.race = c.network.newRace()
 	}
 	return call
 }

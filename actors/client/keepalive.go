@@ -39,21 +39,6 @@ type keepAliveState struct {
 
 func (s *Session) keepAliveInterval() time.Duration { return min(s.ttl/3, maxKeepAliveInterval) }
 
-// keepAliveRetryAfter returns how long a keepalive may go without a response.
-//
-// A keepalive must succeed within a third of the TTL, or "lkactor run" stops its job. A dialed client
-// waits for one interval, less the time that two further routes need (see race). With the default
-// TTL and a nearby service that outlasts an election, during which a fleet would otherwise dial the
-// other members in vain. A [Transport] may lose requests, so it retries sooner.
-func (s *Session) keepAliveRetryAfter() time.Duration {
-	interval := s.keepAliveInterval()
-	retryAfter := min(s.retryAfter(), interval)
-	if s.client.network == nil {
-		return retryAfter
-	}
-	return max(retryAfter, interval-2*s.client.network.connectTime())
-}
-
 // SafeTTL is for the lkactor command. It returns the least TTL with which a job survives the failure
 // of a member, and the latency from which that follows. Both are 0 if the service is near.
 func (c *Client) SafeTTL() (ttl, latency time.Duration) {
@@ -103,13 +88,19 @@ func (s *Session) keepAliveRequest() *pb.Request {
 	return &pb.Request{Op: &pb.Request_KeepAlive{KeepAlive: &pb.KeepAliveRequest{SessionId: s.id}}}
 }
 
-// newKeepAliveCall returns a call that reaches its third route within one interval. It does so even
-// if the latency is overestimated, because the job started on a busy machine.
+// newKeepAliveCall returns the call for one keepalive.
+//
+// A keepalive must succeed within a third of the TTL, or "lkactor run" stops its job. A dialed client
+// waits for one interval, less the time that two further routes need (see race). With the default
+// TTL and a nearby service, that wait outlasts an election, during which a fleet would otherwise dial
+// the other members in vain. A [Transport] may lose requests, so it retries sooner.
 func (s *Session) newKeepAliveCall() *call {
-	c := s.client.newCall(s.ctx, s.keepAliveRequest(), s.keepAliveRetryAfter())
+	interval := s.keepAliveInterval()
+	c := s.client.newCall(s.ctx, s.keepAliveRequest(), min(s.retryAfter(), interval))
 	if c.race != nil {
-		left := s.keepAliveInterval() - c.retryAfter
-		c.race.step = min(s.client.network.connectTime(), max(retransmitTimeout, left/2))
+		c.retryAfter = max(c.retryAfter, interval-2*c.race.step)
+		// The two routes share what is left, because a busy start can inflate the latency.
+		c.race.step = max(retransmitTimeout, (interval-c.retryAfter)/2)
 	}
 	return c
 }
@@ -129,13 +120,12 @@ func (s *Session) sendKeepAlive() {
 	}
 
 	c := s.newKeepAliveCall()
-	retryAfter := c.retryAfter
 	s.mu.Lock()
 	s.keepAlive.call = c
 	s.mu.Unlock()
 
 	if s.client.log.Enabled(s.ctx, slog.LevelWarn) {
-		slow := time.AfterFunc(retryAfter, func() { s.logSlowKeepAlive(c) })
+		slow := time.AfterFunc(c.retryAfter, func() { s.logSlowKeepAlive(c) })
 		defer slow.Stop()
 	}
 	r, err := c.run(context.Background())
@@ -148,7 +138,7 @@ func (s *Session) sendKeepAlive() {
 	}
 	if err != nil {
 		s.keepAliveFailed(err)
-		s.scheduleKeepAlive(retryAfter)
+		s.scheduleKeepAlive(c.retryAfter)
 		return
 	}
 	s.keepAliveSucceeded(r.sent)

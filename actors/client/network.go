@@ -48,7 +48,8 @@ type network struct {
 	current   *route
 	responded time.Time        // when current last answered
 	abandoned int              // calls that have given up on current since it answered
-	failures  map[string]error // by endpoint, since current answered; nil stands for silence
+	silent    bool             // an attempt has been overdue since then
+	failures  map[string]error // by endpoint, since then
 }
 
 // A route is one way to an endpoint. Until it is known to work, attempts take turns on it, so that
@@ -219,6 +220,7 @@ func (n *network) report(c *conn, began time.Time, err error) {
 	}
 	n.responded = time.Now()
 	n.abandoned = 0
+	n.silent = false
 	clear(n.failures)
 }
 
@@ -266,7 +268,7 @@ func (n *network) connectTime() time.Duration { return 3*n.latency.get() + retra
 func (n *network) outage() string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if len(n.failures) == 0 && n.current.working {
+	if n.current.working && !n.silent && len(n.failures) == 0 {
 		return ""
 	}
 	return describeEndpoints(n.endpoints, n.failures, n.resolver)

@@ -342,8 +342,8 @@ func TestDialedKeepAliveOutlastsAnOutageOfAQuarterOfTheTTL(t *testing.T) {
 						m.on("KeepAlive", nil)
 					})
 				}
-				s := &Session{client: c, ttl: ttl}
-				_, err := c.newCall(t.Context(), s.keepAliveRequest(), s.keepAliveRetryAfter()).run(within(t, ttl/3))
+				s := &Session{client: c, ctx: t.Context(), ttl: ttl}
+				_, err := s.newKeepAliveCall().run(within(t, ttl/3))
 				wantResult(t, err, nil)
 			})
 		})

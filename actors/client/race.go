@@ -23,13 +23,17 @@ import (
 // its connection.
 type race struct {
 	network  *network
+	step     time.Duration
 	origin   *route // the current route, as the race last saw it
 	position int    // of the next route in the order from origin
 	repeat   bool   // the next attempt takes the same route as the latest
 	latest   *route
-	running  []*route
-	step     time.Duration
+	running  map[*route]int   // the number of attempts, for the routes that have any
 	failures map[string]error // by endpoint
+}
+
+func (n *network) newRace() *race {
+	return &race{network: n, step: n.connectTime(), running: make(map[*route]int), failures: make(map[string]error)}
 }
 
 // minority returns how many members of the cluster can fail, but at least 1.
@@ -63,11 +67,11 @@ func (r *race) next(retryAfter time.Duration) (*route, time.Duration) {
 		r.repeat = false
 	}
 	if !r.repeat {
-		r.recordSilence()
+		n.silent = n.silent || r.running[r.latest] > 0
 		r.latest = r.advance()
 	}
 	r.repeat = false
-	r.running = append(r.running, r.latest)
+	r.running[r.latest]++
 
 	// Callers whose timeouts are shorter than the retry interval would never leave a silent route.
 	// Once one has given up, each race begins with a second route, and each time with another.
@@ -75,7 +79,7 @@ func (r *race) next(retryAfter time.Duration) (*route, time.Duration) {
 		r.position = 1 + (n.abandoned-1)%(len(n.routes)-1)
 		return r.latest, 0
 	}
-	switch others := r.busyRoutes() - 1; {
+	switch others := len(r.running) - 1; {
 	case others == 0:
 		return r.latest, retryAfter
 	case others < n.minority():
@@ -86,40 +90,17 @@ func (r *race) next(retryAfter time.Duration) (*route, time.Duration) {
 	}
 }
 
-// recordSilence notes an outage if the latest attempt is still running. The caller must hold the
-// network's mutex.
-func (r *race) recordSilence() {
-	if !slices.Contains(r.running, r.latest) {
-		return
-	}
-	if _, known := r.network.failures[r.latest.endpoint]; !known {
-		r.network.failures[r.latest.endpoint] = nil
-	}
-}
-
-// busyRoutes returns how many routes have a running attempt.
-func (r *race) busyRoutes() (n int) {
-	for _, route := range r.network.routes {
-		if slices.Contains(r.running, route) {
-			n++
-		}
-	}
-	return n
-}
-
-// advance returns the next route that has no running attempt. If all have one, the oldest except the
-// current one makes room: behind a load balancer, only a new connection may help. The caller must
-// hold the network's mutex.
+// advance returns the next route that has no running attempt. If all have one, it discards the next
+// one that is not current, because only a new connection may get past a load balancer's bad member.
+// The caller must hold the network's mutex.
 func (r *race) advance() *route {
-	n := r.network
-	allBusy := r.busyRoutes() == len(n.routes)
 	for {
-		next := n.routeAt(r.origin, r.position)
+		next := r.network.routeAt(r.origin, r.position)
 		r.position++
-		if !slices.Contains(r.running, next) {
+		if r.running[next] == 0 {
 			return next
 		}
-		if allBusy && next != r.origin {
+		if len(r.running) == len(r.network.routes) && next != r.origin {
 			next.discard(errReplaced)
 			return next
 		}
@@ -128,26 +109,24 @@ func (r *race) advance() *route {
 
 // finish records the result of an attempt.
 func (r *race) finish(used *route, err error) {
-	i := slices.Index(r.running, used)
-	r.running = slices.Delete(r.running, i, i+1)
-	if err == nil {
-		return
-	}
-	if r.failures == nil {
-		r.failures = make(map[string]error)
+	r.running[used]--
+	if r.running[used] == 0 {
+		delete(r.running, used)
 	}
 	r.failures[used.endpoint] = err
 }
 
 // triedAll reports whether every endpoint has had an attempt.
 func (r *race) triedAll() bool {
-	for _, endpoint := range r.network.endpoints {
-		isRunning := slices.ContainsFunc(r.running, func(other *route) bool { return other.endpoint == endpoint })
-		if r.failures[endpoint] == nil && !isRunning {
-			return false
+	untried := func(endpoint string) bool {
+		for route := range r.running {
+			if route.endpoint == endpoint {
+				return false
+			}
 		}
+		return r.failures[endpoint] == nil
 	}
-	return true
+	return !slices.ContainsFunc(r.network.endpoints, untried)
 }
 
 // mostReject reports whether most endpoints have rejected the client. One member with a bad
@@ -178,7 +157,7 @@ func (c *Client) verifiedConn(ctx context.Context) (*conn, error) {
 		}
 		// The probe waits longer than a healthy member needs. A fleet that starts at once would
 		// otherwise slow the service down further with twice as many connections.
-		probe := c.newCall(c.ctx, probeRequest, max(n.connectTime(), maxRetryAfter))
+		probe := c.newCall(c.ctx, probeRequest, maxRetryAfter)
 		probe.rejectionGrace = 0
 		_, err := probe.run(ctx)
 		// Any other rejection shows that the member works, for example that of a missing permission.

@@ -185,8 +185,8 @@ func TestDialedKeepAliveLeavesTimeForOtherRoutes(t *testing.T) {
 		15 * time.Second: 3 * time.Second,
 		time.Hour:        3 * time.Second,
 	} {
-		s := &Session{client: &Client{network: new(network)}, ttl: ttl}
-		if got := s.keepAliveRetryAfter(); got != want {
+		s := &Session{client: &Client{network: new(network)}, ctx: t.Context(), ttl: ttl}
+		if got := s.newKeepAliveCall().retryAfter; got != want {
 			t.Errorf("with a TTL of %v, a keepalive gets %v, want %v", ttl, got, want)
 		}
 	}

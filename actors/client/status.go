@@ -39,6 +39,8 @@ func (cfg Config) ClusterStatus(ctx context.Context) (*pb.ClusterStatus, error) 
 type survey struct {
 	cfg      Config
 	resolver resolve.Dialer
+	stop     context.CancelFunc
+	grace    sync.Once // starts statusGrace
 
 	mu        sync.Mutex
 	views     map[string]*pb.ClusterStatus // the latest of each endpoint
@@ -48,29 +50,18 @@ type survey struct {
 }
 
 func (s *survey) run(ctx context.Context) {
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
-	stopSoon := sync.OnceFunc(func() { time.AfterFunc(statusGrace, stop) })
+	ctx, s.stop = context.WithCancel(ctx)
+	defer s.stop()
 	var askers sync.WaitGroup
 	// A single endpoint is asked twice, because it may be a load balancer with a frozen member.
 	for i := range max(2, len(s.cfg.Endpoints)) {
-		endpoint := s.cfg.Endpoints[i%len(s.cfg.Endpoints)]
-		askers.Go(func() {
-			s.keepAsking(ctx, endpoint, func(view *pb.ClusterStatus, err error) {
-				switch usable, complete := s.record(endpoint, view, err); {
-				case complete:
-					stop()
-				case usable:
-					stopSoon()
-				}
-			})
-		})
+		askers.Go(func() { s.keepAsking(ctx, s.cfg.Endpoints[i%len(s.cfg.Endpoints)]) })
 	}
 	askers.Wait()
 }
 
 // keepAsking asks an endpoint until it names a leader or ctx is done.
-func (s *survey) keepAsking(ctx context.Context, endpoint string, report func(*pb.ClusterStatus, error)) {
+func (s *survey) keepAsking(ctx context.Context, endpoint string) {
 	for n := 1; ; n++ {
 		// Behind a load balancer, each new conn may reach another member.
 		c := newConn(ctx, s.cfg, endpoint, &s.resolver)
@@ -78,7 +69,7 @@ func (s *survey) keepAsking(ctx context.Context, endpoint string, report func(*p
 		resp, err := invoke[pb.GetClusterStatusResponse](
 			attempt, c, pbconnect.AdminServiceGetClusterStatusProcedure, &pb.GetClusterStatusRequest{})
 		if err == nil || attempt.Err() == nil {
-			report(resp.GetCluster(), err)
+			s.record(endpoint, resp.GetCluster(), err)
 		}
 		cancel()
 		c.close()
@@ -88,9 +79,8 @@ func (s *survey) keepAsking(ctx context.Context, endpoint string, report func(*p
 	}
 }
 
-// record stores an endpoint's response. It reports whether the survey has a result, and whether
-// that is as good as it can get.
-func (s *survey) record(endpoint string, view *pb.ClusterStatus, err error) (usable, complete bool) {
+// record stores an endpoint's response, and stops the survey if its result cannot improve.
+func (s *survey) record(endpoint string, view *pb.ClusterStatus, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	fromMember := connect.IsWireError(err)
@@ -110,14 +100,19 @@ func (s *survey) record(endpoint string, view *pb.ClusterStatus, err error) (usa
 		s.rejection = err
 	}
 
-	usable = s.best != nil || s.rejection != nil
+	if s.best == nil && s.rejection == nil {
+		return
+	}
+	s.grace.Do(func() { time.AfterFunc(statusGrace, s.stop) })
 	for _, other := range s.cfg.Endpoints {
 		if _, heard := s.failures[other]; !heard {
-			return usable, false
+			return
 		}
 	}
 	onlyRejections := s.best == nil && isClientRejected(s.rejection)
-	return usable, usable && (s.best.GetLeader() != "" || onlyRejections || len(s.cfg.Endpoints) == 1)
+	if s.best.GetLeader() != "" || onlyRejections || len(s.cfg.Endpoints) == 1 {
+		s.stop()
+	}
 }
 
 // result returns the outcome of a survey that has ended.
