@@ -119,7 +119,7 @@ func (c *call) run(ctx context.Context) (reply, error) {
 		return c.reply, c.err
 	}
 	if c.race != nil && c.parked == 0 {
-		c.client.network.reportAbandoned(began)
+		c.client.network.reportAbandoned(began, c.race.abandoned)
 	}
 	return reply{}, c.canceledError(ctx)
 }

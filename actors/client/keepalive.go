@@ -98,6 +98,7 @@ func (s *Session) newKeepAliveCall() *call {
 	interval := s.keepAliveInterval()
 	c := s.client.newCall(s.ctx, s.keepAliveRequest(), min(s.retryAfter(), interval))
 	if c.race != nil {
+		c.race.abandoned = 0 // a keepalive has time for the routes in their best order
 		c.retryAfter = max(c.retryAfter, interval-2*c.race.step)
 		// The two routes share what is left, because a busy start can inflate the latency.
 		c.race.step = max(retransmitTimeout, (interval-c.retryAfter)/2)

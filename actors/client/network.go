@@ -47,7 +47,7 @@ type network struct {
 	reload    bool       // set once the credentials that the caller passed in may be out of date
 	current   *route
 	responded time.Time        // when current last answered
-	abandoned int              // calls that have given up on current since it answered
+	abandoned int              // rounds of calls that have given up on current since it answered
 	silent    bool             // an attempt has been overdue since then
 	failures  map[string]error // by endpoint, since then
 }
@@ -151,7 +151,9 @@ func (n *network) try(ctx context.Context, r *route, req *pb.Request) (reply, er
 		}
 		result, err := sendOnce(ctx, c, req)
 		canceled := errors.Is(ctx.Err(), context.Canceled)
-		if !canceled {
+		// Reporting a failure could discard the route under a keepalive, which will report for itself.
+		spareKeepAlive := err != nil && !isLeaderless(err) && req.GetKeepAlive() == nil && len(r.keepAliveTurn) > 0
+		if !canceled && !spareKeepAlive {
 			n.report(c, began, err)
 		}
 		endTurn()
@@ -241,12 +243,13 @@ func (n *network) fail(r *route, err error) {
 	}
 }
 
-// reportAbandoned records that a caller has given up after waiting since began.
-func (n *network) reportAbandoned(began time.Time) {
+// reportAbandoned records that a caller has given up after waiting since began, when abandoned had
+// the given value. Calls that give up together count once.
+func (n *network) reportAbandoned(began time.Time, abandoned int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if time.Since(began) >= minRetryAfter && !n.responded.After(began) {
-		n.abandoned++
+		n.abandoned = max(n.abandoned, abandoned+1)
 	}
 }
 

@@ -22,18 +22,27 @@ import (
 // because A is the only member that is known to be reachable, and a firewall may just have dropped
 // its connection.
 type race struct {
-	network  *network
-	step     time.Duration
-	origin   *route // the current route, as the race last saw it
-	position int    // of the next route in the order from origin
-	repeat   bool   // the next attempt takes the same route as the latest
-	latest   *route
-	running  map[*route]int   // the number of attempts, for the routes that have any
-	failures map[string]error // by endpoint
+	network   *network
+	step      time.Duration
+	abandoned int    // the network's, when the race began
+	origin    *route // the current route, as the race last saw it
+	position  int    // of the next route in the order from origin
+	repeat    bool   // the next attempt takes the same route as the latest
+	latest    *route
+	running   map[*route]int   // the number of attempts, for the routes that have any
+	failures  map[string]error // by endpoint
 }
 
 func (n *network) newRace() *race {
-	return &race{network: n, step: n.connectTime(), running: make(map[*route]int), failures: make(map[string]error)}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return &race{
+		network:   n,
+		step:      n.connectTime(),
+		abandoned: n.abandoned,
+		running:   make(map[*route]int),
+		failures:  make(map[string]error),
+	}
 }
 
 // minority returns how many members of the cluster can fail, but at least 1.
@@ -75,8 +84,8 @@ func (r *race) next(retryAfter time.Duration) (*route, time.Duration) {
 
 	// Callers whose timeouts are shorter than the retry interval would never leave a silent route.
 	// Once one has given up, each race begins with a second route, and each time with another.
-	if isFirst && n.abandoned > 0 {
-		r.position = 1 + (n.abandoned-1)%(len(n.routes)-1)
+	if isFirst && r.abandoned > 0 {
+		r.position = 1 + (r.abandoned-1)%(len(n.routes)-1)
 		return r.latest, 0
 	}
 	switch others := len(r.running) - 1; {

@@ -559,3 +559,47 @@ func TestNewConnectionsReloadTheCredentials(t *testing.T) {
 		})
 	}
 }
+
+// Calls have given up on silent connections, and only a new one to the same member works.
+func TestAbandonedCallsDoNotDelayTheWayOut(t *testing.T) {
+	for callers := 1; callers <= 5; callers++ {
+		for name, next := range map[string]func(*testing.T, *Client) error{
+			"keepalive": func(t *testing.T, c *Client) error {
+				_, err := keepAlive(within(t, defaultSessionTTL/3), c)
+				return err
+			},
+			"short timeouts": func(t *testing.T, c *Client) error {
+				concurrently(callers, 0, func() { _ = getLock(within(t, 500*ms), c) })
+				return getLock(within(t, 500*ms), c)
+			},
+		} {
+			withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+				members[0].on("GetLock", answerAfter(ms))
+				concurrently(30, 0, func() { _ = getLock(t.Context(), c) }) // fills the pool
+				members[0].dropConns()
+				members[1].goDark()
+				members[2].goDark()
+				concurrently(callers, 0, func() { _ = getLock(within(t, 500*ms), c) })
+				if err := next(t, c); err != nil {
+					t.Errorf("%s after %d callers: %v", name, callers, err)
+				}
+			})
+		}
+	}
+}
+
+func TestFailingRequestDoesNotCancelAKeepAliveOnANewRoute(t *testing.T) {
+	for _, status := range []int{http.StatusForbidden, http.StatusBadGateway} {
+		withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+			for _, m := range members {
+				m.on("GetLock", answerStatus(status))
+				m.on("KeepAlive", answerAfter(1500*ms))
+			}
+			go getLock(t.Context(), c)
+			time.Sleep(time.Second)
+			members[0].goDark()
+			_, err := keepAlive(within(t, defaultSessionTTL/3), c)
+			wantResult(t, err, nil)
+		})
+	}
+}
