@@ -3,6 +3,7 @@
 import os
 import socket
 import sys
+import warnings
 from collections.abc import AsyncIterator, Iterable, Mapping
 
 from ._block import Block, scope
@@ -11,6 +12,7 @@ from ._dispatcher import Call
 from ._lease import Lease
 from ._lock import Lock, in_name_order
 from ._loop import check_can_call
+from ._native import uwsgi_blocks_threads
 from ._session import Options, Session, only_lease
 from ._tasks import NOBODY, Caller, current_caller
 from ._transport import Transport
@@ -28,7 +30,8 @@ class Client:
 
     Threads, tasks, greenlets and forked children can share a client, and it can be pickled. It uses
     TLS if ca or cert is set, or if an address is not on loopback. HTTPS_PROXY and NO_PROXY apply.
-    Unusable addresses and files raise ValueError or OSError.
+    Unusable addresses and files raise ValueError or OSError. Under uWSGI without enable-threads,
+    creating a client issues a RuntimeWarning.
 
     Args:
         server: Comma-separated host:port list (LKACTOR_SERVER, default 127.0.0.1:7411).
@@ -57,6 +60,14 @@ class Client:
     ) -> None:
         if not 0.1 <= ttl <= 86400:
             raise ValueError("ttl must be between 0.1 and 86400 seconds")
+        if uwsgi_blocks_threads():
+            # This is no error, because locks within a request work. Unlike the logger, a warning
+            # is visible without any configuration.
+            text = (
+                "lkactor cannot send keepalives between requests, so a lock that is held outside a request "
+                "will be lost; set uWSGI's option enable-threads"
+            )
+            warnings.warn(text, RuntimeWarning, stacklevel=2)
         self._name = name or os.path.basename(sys.argv[0]) or "python"
         self._ttl = ttl
         self._metadata = dict(metadata or {})

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from ._clock import Flag, now
 from ._log import log
 from ._loop import MAX_SLEEP, wait_in_background
+from ._native import uwsgi_blocks_threads
 
 
 class KeepAliveRecord:
@@ -56,6 +57,8 @@ class KeepAliveRecord:
         delay = max(self._longest_delay, now() - self._wake_at)
         if delay > self._stall:
             text += f"; this process was stalled for at least {delay:.1f} s, or a call held the GIL"
+            if uwsgi_blocks_threads():
+                text += ", as uWSGI does between requests unless you set enable-threads"
             if not self._error:
                 return text
         return f"{text}; the later ones failed: {self._error or self._problem()}"

@@ -35,6 +35,12 @@ def gevent() -> Any:
     return None
 
 
+def uwsgi_blocks_threads() -> bool:
+    """Report whether this process is a uWSGI that keeps the GIL while it waits for a request."""
+    # Unlike uwsgi.opt, this also reflects the options that imply enable-threads, and its default.
+    return not getattr(sys.modules.get("uwsgi"), "has_threads", True)
+
+
 def spawn(target: Callable[..., object], *args: object) -> None:
     """Start a daemon thread.
 

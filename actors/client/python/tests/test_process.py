@@ -142,6 +142,7 @@ def test_uwsgi_with_a_client_from_before_the_fork(server, ports, tmp_path, flags
     app.write_text(textwrap.dedent(code))
     address = f"127.0.0.1:{next(ports)}"
     command = f"uwsgi_python3 {flags} --processes 2 --http-socket {address} --pythonpath {ROOT} --wsgi-file {app}"
+    command += f" --logto {tmp_path / 'log'}"
     with Process(command.split(), env=os.environ | {"PATH": "/usr/bin"}, start_new_session=True) as uwsgi:
         try:
             eventually(lambda: listening(address))
@@ -149,6 +150,8 @@ def test_uwsgi_with_a_client_from_before_the_fork(server, ports, tmp_path, flags
             assert len({request.result(TIMEOUT) for request in requests}) == 4
         finally:
             os.killpg(uwsgi.pid, signal.SIGKILL)
+    warned = "set uWSGI's option enable-threads" in (tmp_path / "log").read_text()
+    assert warned == ("--enable-threads" not in flags)
 
 
 def test_background_thread_ends_without_lingering(server):

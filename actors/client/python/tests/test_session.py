@@ -7,6 +7,7 @@ import os
 import pickle
 import socket
 import sys
+from types import SimpleNamespace
 
 import pytest
 from simulation import NEVER, Late, Reject, about, simulated, status
@@ -262,6 +263,12 @@ def test_revoked_lease_is_held_until_its_last_deadline(sim, session):
         sim.leases["1"]["a"]["revoked"] = True
         sim.run(30)
     assert sim.times("Release") == about([4 + EXPIRY])
+
+
+def test_loss_after_a_stall_blames_uwsgi_without_threads(sim, client, monkeypatch):
+    monkeypatch.setitem(sys.modules, "uwsgi", SimpleNamespace(has_threads=0))
+    with lost("unless you set enable-threads$"), client.lock("a"):
+        sim.time += 60
 
 
 def test_late_keepalive_does_not_revive_a_lease(sim, session):
