@@ -3,11 +3,15 @@
 Every new connection looks its host up, because a restarted server may have moved. If the lookup
 fails or is slow, the connection uses the last good addresses. A lookup outlives the connection that
 started it, so even attempts with short timeouts connect eventually.
+
+Without TLS, the addresses of a name that no longer exists are forgotten, because another service
+may have been given them.
 """
 
 import _socket
 import ipaddress
 import os
+import socket
 from typing import Any
 
 from ._clock import Flag, now
@@ -23,7 +27,8 @@ IP = ipaddress.IPv4Address | ipaddress.IPv6Address
 class Lookup:
     """One query. The resolver cannot be interrupted, so a query that times out is abandoned."""
 
-    def __init__(self) -> None:
+    def __init__(self, name: str) -> None:
+        self.name = name
         self.started = now()
         self.pid = os.getpid()
         self.error = ""
@@ -32,6 +37,15 @@ class Lookup:
 
     def is_recent(self) -> bool:
         return self.pid == os.getpid() and now() < self.started + LOOKUP_TIMEOUT
+
+    def problem(self) -> str:
+        """Describe the lookup if it has failed or is slow, and otherwise return ""."""
+        if self.error:
+            return f"DNS failed: lookup of {self.name}: {self.error}"
+        took = now() - self.started
+        if self.done.is_set() or took < LOOKUP_HEAD_START:
+            return ""
+        return f"DNS is slow: no answer for {self.name} after {round(took, 1):g}s"
 
 
 class Host:
@@ -42,6 +56,7 @@ class Host:
         self.port = port
         self.ip = parse_ip(name)
         self.addresses: list[Any] = []  # the last good ones, as getaddrinfo returns them
+        self.verified = False  # TLS checks who is at the other end of each connection
         self._latest: Lookup | None = None
 
     def is_loopback(self) -> bool:
@@ -57,7 +72,7 @@ class Host:
         latest = self._latest
         if latest and latest.is_recent() and not latest.done.is_set():
             return latest
-        lookup = Lookup()
+        lookup = Lookup(self.name)
         self._latest = lookup
         if self.ip:
             self._run(lookup)
@@ -75,27 +90,25 @@ class Host:
 
     def problem(self) -> str:
         """Describe the latest lookup if it has failed or is slow, and otherwise return ""."""
-        latest = self._latest
-        if latest is None:
-            return ""
-        if latest.done.is_set():
-            return f"DNS failed: lookup of {self.name}: {latest.error}" if latest.error else ""
-        took = now() - latest.started
-        if took < LOOKUP_HEAD_START:
-            return ""
-        return f"DNS is slow: no answer for {self.name} after {round(took, 1):g}s"
+        return self._latest.problem() if self._latest else ""
 
     def _run(self, lookup: Lookup) -> None:
         try:
-            answer = _socket.getaddrinfo(self.name, self.port, 0, _socket.SOCK_STREAM)
-            moved = set(answer) != set(self.addresses)
-            self.addresses = answer
-            if moved:
-                lookup.moved.set()
+            self._accept(lookup, _socket.getaddrinfo(self.name, self.port, 0, _socket.SOCK_STREAM))
         except (OSError, ValueError) as e:
             lookup.error = str(e)
+            # Other errors, such as EAI_AGAIN, may only mean that the name server is unreachable.
+            deleted = isinstance(e, socket.gaierror) and e.errno == socket.EAI_NONAME
+            if deleted and not self.verified:
+                self._accept(lookup, [])
         finally:
             lookup.done.set()
+
+    def _accept(self, lookup: Lookup, answer: list[Any]) -> None:
+        moved = set(answer) != set(self.addresses)
+        self.addresses = answer
+        if moved:
+            lookup.moved.set()
 
 
 def parse_ip(text: str) -> IP | None:

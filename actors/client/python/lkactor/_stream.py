@@ -61,13 +61,17 @@ class TCP:
         lookup = host.look_up()
         await self._wait_for_any([lookup.done], lookup.started + host.patience())
         moved = Flag() if lookup.done.is_set() else lookup.moved
-        if not host.addresses:
-            raise OSError(host.problem())
+        addresses = host.addresses  # the thread of a lookup can empty them at any time
+        if not addresses:
+            raise OSError(lookup.problem())
         try:
-            await self._connect_any(host.addresses, moved)
+            await self._connect_any(addresses, moved)
         except OSError as e:
+            addresses = host.addresses
+            if not addresses:
+                raise OSError(lookup.problem()) from e
             if moved.is_set():
-                await self._connect_any(host.addresses, Flag())
+                await self._connect_any(addresses, Flag())
             elif host.problem():
                 raise OSError(f"{host.problem()}; at the last known address: {e}") from e
             else:

@@ -38,6 +38,8 @@ class Transport:
         self._endpoints = [Endpoint(address) for address in server.split(",")]
         remote = not all(endpoint.host.is_loopback() for endpoint in self._endpoints)
         self._credentials = Credentials(ca, cert, key, api_key_file, remote)
+        for endpoint in self._endpoints:
+            endpoint.first_hop.verified = self._credentials.tls is not None
         self._dispatcher = self._new_dispatcher()
         self._warned = False
         self.phase = RANDOM.random()  # of keepalives, so that a fleet's are spread over time

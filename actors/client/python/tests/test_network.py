@@ -1,6 +1,7 @@
 """Slow DNS, distance, silent connections and buffering proxies, on a fake clock."""
 
 import logging
+import socket
 
 import pytest
 from simulation import NEVER, Late, Reject, about, simulated
@@ -10,6 +11,8 @@ import lkactor
 IP = "10.0.0.1"
 NEW_IP = "10.0.0.2"
 NO_DNS = [Late(NEVER), Late(5, IP), Late(0, OSError("no such host")), Late(10, OSError("try again"))]
+DELETED = socket.gaierror(socket.EAI_NONAME, "no such name")
+UNREACHABLE = socket.gaierror(socket.EAI_AGAIN, "try again")
 
 
 def redial(sim, client):
@@ -71,6 +74,25 @@ def test_fresh_answer_wins(sim, delay):
     sim.ip = NEW_IP
     sim.dns = Late(delay, NEW_IP)
     assert redial(sim, client) == about(delay)
+
+
+@pytest.mark.parametrize("delay", [0, 0.5])
+def test_addresses_of_a_deleted_name_are_forgotten(sim, delay):
+    client = sim.client(connect_timeout=5)
+    client.read("a", "k")
+    sim.dns = Late(delay, DELETED)
+    sim.dial_time = 1
+    pytest.raises(lkactor.UnavailableError, redial, sim, client).match("DNS failed: .* no such name")
+    sim.dns = Late(0, IP)
+    client.read("a", "k")
+
+
+@pytest.mark.parametrize("error, others", [(UNREACHABLE, ""), (DELETED, ",locks.invalid:98")], ids=["outage", "TLS"])
+def test_addresses_are_kept_during_an_outage_and_with_tls(sim, error, others):
+    client = simulated.Client(f"localhost:97{others}")
+    client.read("a", "k")
+    sim.dns = Late(0, error)
+    assert redial(sim, client) == about(0)
 
 
 def test_same_answer_does_not_restart_a_dial(sim):
