@@ -464,9 +464,11 @@ class Dispatcher:
         if failure.reason == "TRANSIENT" and call.lane is not Lane.POLLS:
             call.max_batch = max(attempt.size // 2, 1)
         call.not_before = now() + self._backoff(call.retries) * attempt.jitter / 2
-        if failure.retry_after:
+        if failure.retry_after and call.method == "OpenSession":
             self._refused(attempt, failure)
             call.not_before = self._open_at
+        elif failure.retry_after:  # as for a poll that the member has no descriptor to park
+            call.not_before = now() + failure.retry_after * attempt.jitter
         call.retries += 1
         self.submit(call)
 
@@ -474,7 +476,7 @@ class Dispatcher:
         return float(min(MIN_BACKOFF * 2 ** min(failures, 10), MAX_BACKOFF, self._min_patience))
 
     def _refused(self, attempt: _Attempt, failure: Failure) -> None:
-        """Obey an overloaded member. A batch counts as one refusal."""
+        """Obey an overloaded member that has refused a session. A batch counts as one refusal."""
         if attempt.refused:
             return
         attempt.refused = True

@@ -276,6 +276,19 @@ def test_refusal_delays_only_new_sessions(sim):
     assert sim.sizes("OpenSession") == [1]
 
 
+@pytest.mark.parametrize("whole_batch", [False, True])
+def test_refused_polls_neither_change_the_member_nor_delay_new_sessions(sim, whole_batch):
+    sim.script["Batch" if whole_batch else "Acquire"] = [Reject("OUTCOME_UNKNOWN", retry_after=1)] * 5
+    client = sim.client("abc")
+    poll(sim, client, 1)
+    sim.run(4.5)
+    sim.submit(client, "OpenSession")
+    sim.run(10)
+    assert sim.times("Acquire") == about([0, 1, 2, 3, 4, 5])
+    assert sim.times("OpenSession") == about([4.5])
+    assert {post.member for post in sim.posts} == {"a"}
+
+
 @pytest.mark.parametrize("rejecting, denied", [("a", False), ("ab", True), ("abc", True)])
 def test_client_gives_up_once_most_members_have_rejected_it_twice(sim, rejecting, denied):
     sim.always = dict.fromkeys("abc", LEADERLESS) | dict.fromkeys(rejecting, Reject("UNAUTHENTICATED"))
