@@ -180,7 +180,7 @@ class Dispatcher:
     def __init__(self, endpoints: list[Endpoint], credentials: Credentials, ttl: float) -> None:
         self.pid = os.getpid()
         self.fastest = math.inf  # the shortest response time so far, not counting any dial
-        self._error = ""  # of the latest attempt, if it failed
+        self._errors: dict[Endpoint, str] = {}  # the latest of each, since an attempt has succeeded
         self._endpoints = endpoints.copy()
         RANDOM.shuffle(self._endpoints)  # so that a fleet spreads over the members
         self._current = self._endpoints[0]
@@ -223,10 +223,30 @@ class Dispatcher:
             poll.not_before = 0
             self.submit(poll)
 
-    def problem(self) -> str:
-        """Say why calls are getting no response. Any thread may call this."""
-        problems = [attempt.connection.dns_problem() for attempt in self._attempts.copy()]
-        return next(filter(None, [*problems, self._error]), "no response")
+    def problem(self, error: str) -> str:
+        """Say why a call has no response, given its last error, if any. Any thread may call this.
+
+        The text adds what is wrong with each address, because the call may have tried only one.
+        """
+        texts = [error] if error else []
+        for endpoint in sorted(self._endpoints, key=lambda endpoint: endpoint.address):
+            problem = self._problem_at(endpoint)
+            text = f"{endpoint.address}: {problem}"
+            if problem and not error.endswith(f" at {text}"):
+                texts.append(text)
+        current = self._current
+        return "; ".join(texts) or f"{current.address}: {current.describe_silence()}"
+
+    def _problem_at(self, endpoint: Endpoint) -> str:
+        """Return what is wrong with an endpoint, or "" if nothing is known."""
+        attempts = [a for a in self._attempts.copy() if a.endpoint is endpoint]
+        problems = [a.connection.dns_problem() for a in attempts]
+        problems.append(self._errors.get(endpoint, ""))
+        if not endpoint.first_hop.addresses:
+            problems.append(endpoint.first_hop.problem())
+        if any(now() >= self._overdue_at(a) for a in attempts):
+            problems.append(endpoint.describe_silence())
+        return next(filter(None, problems), "")
 
     async def _run(self) -> None:
         try:
@@ -488,7 +508,8 @@ class Dispatcher:
 
     def _abort(self, attempt: _Attempt) -> None:
         attempt.connection.close()
-        self._end(attempt, Failure("OUTCOME_UNKNOWN", attempt.connection.dns_problem() or "timed out"))
+        text = attempt.connection.dns_problem() or attempt.endpoint.describe_silence()
+        self._end(attempt, Failure("OUTCOME_UNKNOWN", text))
 
     def _end(self, attempt: _Attempt, failure: Failure | None) -> None:
         """Finish an attempt. failure applies to the calls that have no outcome yet."""
@@ -507,8 +528,8 @@ class Dispatcher:
 
         failure = attempt.failure
         if failure:
-            self._error = _describe(attempt.lane.name.lower(), attempt, failure)
-            log(logging.DEBUG, "%s", self._error)
+            self._errors[attempt.endpoint] = failure.text
+            log(logging.DEBUG, "%s", _describe(attempt.lane.name.lower(), attempt, failure))
         if failure and not attempt.works:
             self._failed(attempt, failure)
         elif attempt.works and not attempt.responded:
@@ -595,7 +616,7 @@ class Dispatcher:
 
     def _succeeded(self, attempt: _Attempt) -> None:
         """Learn that a member works, which ends a search."""
-        self._error = ""
+        self._errors.clear()
         self._rejections.clear()
         self.fastest = min(self.fastest, now() - attempt.connection.posted)
         self._latency = max(now() - attempt.sent, (self._latency or 0) / 2)

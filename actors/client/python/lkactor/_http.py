@@ -31,6 +31,9 @@ class Endpoint:
         self.proxy = proxy_for(self.host)
         self.first_hop = self.proxy.host if self.proxy else self.host
 
+    def describe_silence(self) -> str:
+        return f"no response through proxy {self.proxy.address}" if self.proxy else "no response"
+
 
 class Connection:
     """A connection, dialed on first use. It has no timeouts; closing it ends any operation."""

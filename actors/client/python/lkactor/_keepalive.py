@@ -16,9 +16,9 @@ class KeepAliveRecord:
         unexpected: The last unexpected exception since a keepalive has succeeded.
     """
 
-    def __init__(self, ttl: float, opened: float, problem: Callable[[], str]) -> None:
+    def __init__(self, ttl: float, opened: float, problem: Callable[[str], str]) -> None:
         self.unexpected: Exception | None = None
-        self._problem = problem  # says why a keepalive that has not failed yet has no response
+        self._problem = problem  # adds what is wrong with each address to the last error
         self._succeeded = opened
         self._error = ""
         self._max_sleep = min(MAX_SLEEP, ttl / 3)
@@ -61,4 +61,4 @@ class KeepAliveRecord:
                 text += ", as uWSGI does between requests unless you set enable-threads"
             if not self._error:
                 return text
-        return f"{text}; the later ones failed: {self._error or self._problem()}"
+        return f"{text}; the later ones failed: {self._problem(self._error)}"

@@ -77,12 +77,11 @@ class Transport:
 
     def unavailable(self, error: str) -> errors.UnavailableError:
         """Return the exception for a call that has timed out. error is its last one, if any."""
-        error = error or self.problem()
-        return errors.UnavailableError(f"cannot reach the lock service at {self._server}: {error}")
+        return errors.UnavailableError(f"cannot reach the lock service at {self._server}: {self.problem(error)}")
 
-    def problem(self) -> str:
-        """Say why calls are getting no response."""
-        return self._dispatcher.problem()
+    def problem(self, error: str) -> str:
+        """Say why a call has no response, given its last error, if any."""
+        return self._dispatcher.problem(error)
 
     def check_ttl(self) -> None:
         """Warn once if the TTL is too short for the latency. Only for the background thread."""

@@ -317,6 +317,13 @@ def test_success_forgets_rejections(sim):
         client.read("a", "k")
 
 
+def test_timeout_gives_the_last_error_of_each_address(sim):
+    sim.always = {"a": FROZEN, "b": LEADERLESS}
+    sim.down.add("c")
+    error = pytest.raises(lkactor.UnavailableError, sim.client("abc", connect_timeout=5).read, "a", "k")
+    error.match(":99: localhost:97: no response; localhost:98: NOT_LOGGED; localhost:99: refused$")
+
+
 def test_success_forgets_the_last_error(sim):
     sim.script["Read"] = [LEADERLESS]
     client = warm(sim, connect_timeout=1)

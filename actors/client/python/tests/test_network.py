@@ -131,7 +131,7 @@ def test_lookup_of_a_parent_process_is_not_joined(sim):
     "dns, timeout, text",
     [
         (Late(NEVER), 5, "DNS is slow: no answer for localhost after 5s"),
-        (Late(NEVER), 15, "DNS is slow: no answer for localhost after 10s"),
+        (Late(NEVER), 15, "DNS is slow: no answer for localhost after 15s"),
         (Late(0, OSError("no such host")), 5, "DNS failed: lookup of localhost: no such host"),
     ],
 )
@@ -154,6 +154,24 @@ def test_lost_lease_blames_the_dns(sim):
         sim.ip = NEW_IP
         sim.connections[0].silent = True
         sim.run(14)
+
+
+def test_lost_lease_blames_the_dns_after_another_error(sim):
+    with pytest.raises(lkactor.LeaseLostError, match="NOT_LOGGED; .*DNS is slow"), sim.client("abc").lock("a"):
+        sim.dns = Late(NEVER)
+        sim.ip = NEW_IP
+        sim.script["KeepAlive"] = [Reject("NOT_LOGGED")]
+        sim.after(5.001, lambda: setattr(sim.connections[0], "silent", True))
+        sim.run(14)
+
+
+def test_error_names_an_address_that_did_not_resolve_although_the_call_failed_elsewhere(sim):
+    client = sim.client("ab", connect_timeout=5)
+    client._transport._endpoints[0].host.addresses = [IP]
+    sim.dns = Late(0, UNREACHABLE)
+    sim.always["a"] = Reject("NOT_LOGGED")
+    error = pytest.raises(lkactor.UnavailableError, client.acquire, "a")
+    error.match(": OpenSession at localhost:97: NOT_LOGGED; localhost:98: DNS failed: .* try again$")
 
 
 def test_error_does_not_blame_the_dns_for_a_member_that_is_connected(sim):

@@ -10,6 +10,7 @@ from socketserver import StreamRequestHandler, ThreadingTCPServer
 
 import pytest
 from harness import TIMEOUT, background, eventually, token
+from simulation import NEVER, Late, simulated
 
 import lkactor
 from lkactor._http import Endpoint
@@ -148,6 +149,15 @@ def test_error_names_the_proxy_but_not_its_password(monkeypatch, scheme, login):
         eventually(lambda: f"proxy {tunnel.address}: " in error())
         assert error().endswith("the user and password in HTTPS_PROXY")
         assert "hunter2" not in error()
+
+
+@pytest.mark.parametrize("timeout", [0.1, 5, 15])
+def test_error_names_a_silent_proxy(sim, monkeypatch, timeout):
+    monkeypatch.setenv("HTTPS_PROXY", "me:hunter2@proxy.invalid:3128")
+    sim.always["a"] = Late(NEVER)
+    client = simulated.Client(f"{NAME}:97", connect_timeout=timeout)
+    error = pytest.raises(lkactor.UnavailableError, client.read, "a", "k")
+    error.match(f"{NAME}:97: no response through proxy proxy.invalid:3128$")
 
 
 @pytest.mark.parametrize("url", ["ftp://proxy", "http://", "proxy:port", "http://me:hunter2#@proxy:1"])

@@ -199,7 +199,7 @@ def test_keepalives_are_rounded_down_to_the_phase_of_the_client(sim, client):
 def test_lease_is_lost_a_tenth_of_the_ttl_before_it_is_released(sim, session):
     sim.script["Acquire"] = [Late(0.5)]
     sim.always["KeepAlive"] = SILENT
-    with lost("succeeded 10.8 s earlier; the later ones failed: no response"), session.lock("a") as lease:
+    with lost("succeeded 10.8 s earlier; the later ones failed: localhost:97: no response"), session.lock("a") as lease:
         assert lease.lost.wait()
         assert sim.time == about(LOSS)
         sim.run(5)
@@ -296,7 +296,7 @@ def test_keepalives_go_on_after_a_final_error_and_log_it_once(sim, session, capl
 def test_expiry_does_not_blame_what_happened_before_the_last_success(sim, client):
     sim.script["KeepAlive"] = [Reject("NOT_LOGGED"), None]
     sim.always["KeepAlive"] = SILENT
-    with lost("succeeded 10.8 s earlier; the later ones failed: no response$"), client.lock("a") as lease:
+    with lost("succeeded 10.8 s earlier; the later ones failed: localhost:97: no response$"), client.lock("a") as lease:
         sim.time += 4  # a stall
         lease.lost.wait()
 
