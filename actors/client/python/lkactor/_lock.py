@@ -1,12 +1,12 @@
 """What a job asks for: locks, each with its own options."""
 
-import math
 from collections.abc import Iterable
 from dataclasses import KW_ONLY, dataclass
 
 from ._wire import Message, duration
 
 MAX_COUNT = 2**32 - 1  # for limit and max_queue
+MAX_MIN_HOLD = 86400  # seconds
 
 
 @dataclass(frozen=True)
@@ -32,10 +32,16 @@ class Lock:
         if not isinstance(self.name, str):
             raise TypeError(f"the name of a lock must be a string, not {self.name!r}")
         for option, value in ("limit", self.limit), ("max_queue", self.max_queue):
-            if isinstance(value, bool) or not isinstance(value, int) or value > MAX_COUNT:
-                raise ValueError(f"lock {self.name!r}: {option} must be an integer up to {MAX_COUNT}, not {value!r}")
-        if not all(0 <= value < math.inf for value in (self.limit, self.min_hold, self.max_queue)):
-            raise ValueError(f"lock {self.name!r}: limit, min_hold and max_queue must not be negative, NaN or infinite")
+            if isinstance(value, bool) or not isinstance(value, int) or not 0 <= value <= MAX_COUNT:
+                raise ValueError(
+                    f"lock {self.name!r}: {option} must be an integer between 0 and {MAX_COUNT}, not {value!r}"
+                )
+        is_number = isinstance(self.min_hold, (int, float)) and not isinstance(self.min_hold, bool)
+        if not is_number or not 0 <= self.min_hold <= MAX_MIN_HOLD:
+            raise ValueError(
+                f"lock {self.name!r}: min_hold must be a number of seconds between 0 and {MAX_MIN_HOLD}, "
+                f"not {self.min_hold!r}"
+            )
         if self.limit:
             object.__setattr__(self, "shared", True)  # so that both spellings are equal
         if self.shared and self.min_hold:

@@ -188,7 +188,8 @@ def test_store_is_fenced(client):
 def test_invalid_requests_leave_session_usable(client):
     with client.session() as session, session.lock("a") as lease:
         pytest.raises(lkactor.Error, token, session, "a").match("not reentrant")
-        pytest.raises(lkactor.Error, token, session, "b", min_hold=25 * 3600).match("min_hold")
+        pytest.raises(lkactor.Error, token, session, "b" * 5000).match("Acquire at")
+        pytest.raises(ValueError, token, session, "b", min_hold=25 * 3600).match("min_hold")
         pytest.raises(ValueError, token, session, "b", limit=1.5).match("limit")
         assert token(session, "b") == 1
     pytest.raises(lkactor.LeaseLostError, lease.check).match("released")

@@ -549,7 +549,11 @@ def test_release_by_a_victim_raises_the_deadlock(sim, session):
         ({"limit": True}, "limit must be an integer"),
         ({"limit": 2**32}, "limit must be an integer"),
         ({"limit": "8"}, "limit must be an integer"),
-        ({"min_hold": float("inf")}, "limit, min_hold and max_queue must not be .* infinite"),
+        ({"min_hold": float("inf")}, "min_hold must be a number of seconds"),
+        ({"min_hold": "8"}, "min_hold must be a number of seconds between 0 and 86400, not '8'"),
+        ({"min_hold": True}, "min_hold must be a number of seconds"),
+        ({"min_hold": 86400.1}, "min_hold must be a number of seconds"),
+        ({"min_hold": 1e300}, "min_hold must be a number of seconds"),
         ({"max_queue": 1.5}, "max_queue must be an integer"),
     ],
 )
