@@ -28,7 +28,7 @@ type exchange struct {
 	buffer   buffer // the request, and the response that is being sent
 	body     bytes.Reader
 	bodyRead bool
-	noFiles  bool         // the member has no file descriptor to keep this connection
+	closing  bool         // the user or the member has too many connections to keep this one
 	rejected atomic.Int64 // the requests that a limit has rejected
 }
 
@@ -64,8 +64,8 @@ func (s *Server) authenticated(next http.Handler) http.Handler {
 		if err := s.conns.adopt(c, x.usage, connLimit(x.quota)); err != nil {
 			// Close this connection, but serve the call first, because it may be a keepalive.
 			w.Header().Set("Connection", "close")
-			x.noFiles = err == errMemberFull
-			if x.noFiles {
+			x.closing = true
+			if err == errMemberFull {
 				s.engine.RecordRejection(user.Name, errNoFiles(s.conns.maxOwned))
 			}
 		}

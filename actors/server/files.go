@@ -57,8 +57,8 @@ const raiseFileLimit = "raise the hard limit (ulimit -Hn, or LimitNOFILE under s
 // errCannotPark ends a poll on a connection that is not kept open. Such connections count as
 // anonymous, so parked ones would displace each other, and keepalives too.
 func errCannotPark() *pb.Error {
-	err := pb.Errorf(pb.Reason_REASON_OUTCOME_UNKNOWN, "the member has too few file descriptors to keep a waiting "+
-		"call open; %s", raiseFileLimit)
+	err := pb.Errorf(pb.Reason_REASON_OUTCOME_UNKNOWN, "the member cannot keep a waiting call open, because it has too "+
+		"many connections for the user's quota or for its limit of open files")
 	err.RetryAfter = durationpb.New(time.Second)
 	return err
 }

@@ -69,7 +69,7 @@ func (s *Server) await(ctx context.Context, c *collector) (items []*pb.BatchResp
 	var stopping <-chan struct{}
 	if c.taken { // only parked requests are left, and Shutdown does not wait for those
 		stopping = s.stopping.Done()
-		if c.x.noFiles {
+		if c.x.closing {
 			c.fail(errCannotPark())
 		}
 	}
