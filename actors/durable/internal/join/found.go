@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/google/uuid"
@@ -101,8 +102,12 @@ func clusterID(founders []member.Member) uuid.UUID {
 }
 
 func differentListError(report *Report) error {
-	return fmt.Errorf("member %q has a different member list, %v; all need the same one",
-		report.Identity.Name, report.Listed)
+	var list []string
+	for _, name := range slices.Sorted(maps.Keys(report.Listed)) {
+		list = append(list, name+"="+report.Listed[name])
+	}
+	return fmt.Errorf("member %q has a different member list, %s; all need the same one",
+		report.Identity.Name, strings.Join(list, ","))
 }
 
 func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }

@@ -42,7 +42,7 @@ func TestLoneMemberChecksEachPeer(t *testing.T) {
 	}{
 		"empty, with our list":     {Report{Listed: map[string]string{"a": "a:1", "b": "b:1"}}, ""},
 		"empty, waiting to join":   {Report{Listed: map[string]string{"b": "b:1"}}, ""},
-		"empty, with another list": {Report{Listed: map[string]string{"b": "b:1", "c": "c:1"}}, "different member list"},
+		"empty, with another list": {Report{Listed: map[string]string{"b": "b:1", "c": "c:1"}}, "list, b=b:1,c=c:1;"},
 		"in another cluster":       {Report{Identity: member.Identity{Cluster: uuid.New()}, Joined: true}, "another one"},
 		"at the same entry":        {joined(end, Health{Applied: 10}), ""},
 		"following us":             {joined(end, Health{Leader: 1}), ""},
