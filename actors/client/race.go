@@ -29,20 +29,17 @@ type race struct {
 	position  int    // of the next route in the order from origin
 	repeat    bool   // the next attempt takes the same route as the latest
 	latest    *route
-	running   map[*route]int   // the number of attempts, for the routes that have any
-	failures  map[string]error // by endpoint
+	running   []*route         // of each attempt in progress
+	first     [1]*route        // backs running, so that the common case allocates nothing
+	failures  map[string]error // by endpoint; nil until there is one
 }
 
 func (n *network) newRace() *race {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return &race{
-		network:   n,
-		step:      n.connectTime(),
-		abandoned: n.abandoned,
-		running:   make(map[*route]int),
-		failures:  make(map[string]error),
-	}
+	r := &race{network: n, step: n.connectTime(), abandoned: n.abandoned}
+	r.running = r.first[:0]
+	return r
 }
 
 // minority returns how many members of the cluster can fail, but at least 1.
@@ -76,11 +73,11 @@ func (r *race) next(retryAfter time.Duration) (*route, time.Duration) {
 		r.repeat = false
 	}
 	if !r.repeat {
-		n.silent = n.silent || r.running[r.latest] > 0
+		n.silent = n.silent || slices.Contains(r.running, r.latest)
 		r.latest = r.advance()
 	}
 	r.repeat = false
-	r.running[r.latest]++
+	r.running = append(r.running, r.latest)
 
 	// Callers whose timeouts are shorter than the retry interval would never leave a silent route.
 	// Once one has given up, each race begins with a second route, and each time with another.
@@ -88,7 +85,7 @@ func (r *race) next(retryAfter time.Duration) (*route, time.Duration) {
 		r.position = 1 + (r.abandoned-1)%(len(n.routes)-1)
 		return r.latest, 0
 	}
-	switch others := len(r.running) - 1; {
+	switch others := r.busyRoutes() - 1; {
 	case others == 0:
 		return r.latest, retryAfter
 	case others < n.minority():
@@ -106,21 +103,35 @@ func (r *race) advance() *route {
 	for {
 		next := r.network.routeAt(r.origin, r.position)
 		r.position++
-		if r.running[next] == 0 {
+		if !slices.Contains(r.running, next) {
 			return next
 		}
-		if len(r.running) == len(r.network.routes) && next != r.origin {
+		if r.busyRoutes() == len(r.network.routes) && next != r.origin {
 			next.discard(errReplaced)
 			return next
 		}
 	}
 }
 
+// busyRoutes returns how many routes have a running attempt.
+func (r *race) busyRoutes() (count int) {
+	for i, route := range r.running {
+		if !slices.Contains(r.running[:i], route) {
+			count++
+		}
+	}
+	return count
+}
+
 // finish records the result of an attempt.
 func (r *race) finish(used *route, err error) {
-	r.running[used]--
-	if r.running[used] == 0 {
-		delete(r.running, used)
+	i := slices.Index(r.running, used)
+	r.running = slices.Delete(r.running, i, i+1)
+	if err == nil {
+		return // the call is over
+	}
+	if r.failures == nil {
+		r.failures = make(map[string]error)
 	}
 	r.failures[used.endpoint] = err
 }
@@ -128,7 +139,7 @@ func (r *race) finish(used *route, err error) {
 // triedAll reports whether every endpoint has had an attempt.
 func (r *race) triedAll() bool {
 	untried := func(endpoint string) bool {
-		for route := range r.running {
+		for _, route := range r.running {
 			if route.endpoint == endpoint {
 				return false
 			}
