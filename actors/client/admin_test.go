@@ -175,7 +175,7 @@ func TestClusterStatus(t *testing.T) {
 				cfg.Endpoints = append(cfg.Endpoints, member.Listener.Addr().String())
 			}
 			ctx := within(t, attemptTimeout)
-			status, err := cfg.ClusterStatus(ctx)
+			status, _, err := cfg.ClusterStatus(ctx)
 			got := fmt.Sprintf("leader %q of %s, error %v, denied %t",
 				status.GetLeader(), status.GetClusterId(), err, errors.Is(err, ErrPermissionDenied))
 			if !strings.Contains(got, test.want) || ctx.Err() != nil {

@@ -20,6 +20,10 @@ import (
 )
 
 const (
+	// pingAfter is the silence before an HTTP/2 ping. A canceled call leaves such a connection open,
+	// so only a ping replaces it if no caller waits long enough for a second route. It exceeds
+	// maxKeepAliveInterval, so a client with a session sends no pings.
+	pingAfter = 10 * time.Second
 	// idleTimeout closes the connections of routes that have lost a race.
 	idleTimeout      = 30 * time.Second
 	maxIdleConns     = 64
@@ -95,10 +99,12 @@ func newConn(ctx context.Context, cfg Config, endpoint string, resolver *resolve
 	// Plaintext connections use HTTP/1.1, which needs less CPU. With TLS, HTTP/2 saves handshakes.
 	c.http = &http.Transport{
 		Proxy:                  http.ProxyFromEnvironment,
+		OnProxyConnectResponse: checkTunnel,
 		DialContext:            dial,
 		TLSClientConfig:        cfg.TLS.Clone(),
 		TLSHandshakeTimeout:    attemptTimeout,
 		ForceAttemptHTTP2:      cfg.TLS != nil,
+		HTTP2:                  &http.HTTP2Config{SendPingTimeout: pingAfter, PingTimeout: attemptTimeout},
 		IdleConnTimeout:        idleTimeout,
 		MaxIdleConnsPerHost:    maxIdleConns,
 		MaxResponseHeaderBytes: maxHeaderBytes,
@@ -110,12 +116,19 @@ func newConn(ctx context.Context, cfg Config, endpoint string, resolver *resolve
 	return c
 }
 
-// prefetch looks up an endpoint in the background, unless a proxy does that for the client.
-func prefetch(cfg Config, endpoint string, resolver *resolve.Dialer) {
+// proxy returns the proxy that the environment sets for an endpoint, or nil.
+func (cfg Config) proxy(endpoint string) *url.URL {
 	target := &url.URL{Scheme: cfg.scheme(), Host: endpoint}
-	if proxy, _ := http.ProxyFromEnvironment(&http.Request{URL: target}); proxy == nil {
-		resolver.Prefetch(endpoint)
+	proxy, _ := http.ProxyFromEnvironment(&http.Request{URL: target}) // each call reports the error
+	return proxy
+}
+
+// checkTunnel reports a proxy's refusal, for which net/http would give only the status text.
+func checkTunnel(_ context.Context, _ *url.URL, _ *http.Request, resp *http.Response) error {
+	if resp.StatusCode != http.StatusOK {
+		return fmt.Errorf("HTTP %d for CONNECT", resp.StatusCode)
 	}
+	return nil
 }
 
 // close closes the idle connections now, and the others once their calls have finished.

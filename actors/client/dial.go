@@ -69,8 +69,9 @@ func (cfg Config) validate() error {
 // and accepted at none. ctx limits only this call; the caller must close the client.
 //
 // The client looks up all endpoints at once, and falls back on those addresses whenever a later
-// lookup fails or is slow. Without TLS, it forgets them once the DNS says that the name does not
-// exist.
+// lookup fails or takes over 250 ms. Without TLS, it forgets them once the DNS says that the name
+// does not exist, but keeps a connection that it has made before that answer. Only TLS ensures that
+// an old address still belongs to the service.
 //
 // The client honors HTTPS_PROXY and the related variables; see [net/http.ProxyFromEnvironment].
 func Dial(ctx context.Context, cfg Config) (*Client, error) {

@@ -78,7 +78,9 @@ func newNetwork(ctx context.Context, cfg Config, resolver *resolve.Dialer) *netw
 	}
 	n.cfg.Endpoints = n.endpoints
 	for _, endpoint := range n.endpoints {
-		prefetch(cfg, endpoint, resolver)
+		if cfg.proxy(endpoint) == nil { // a proxy does the lookup for the client
+			resolver.Prefetch(endpoint)
+		}
 	}
 	shuffled := rand.Perm(len(n.endpoints)) // so that a fleet spreads over the members
 	for i := range max(2*len(shuffled), minRoutes) {
@@ -274,18 +276,21 @@ func (n *network) outage() string {
 	if n.current.working && !n.silent && len(n.failures) == 0 {
 		return ""
 	}
-	return describeEndpoints(n.endpoints, n.failures, n.resolver)
+	return describeEndpoints(n.cfg, n.failures, n.resolver)
 }
 
 // describeEndpoints says for each endpoint why it has not answered.
-func describeEndpoints(endpoints []string, failures map[string]error, resolver *resolve.Dialer) string {
+func describeEndpoints(cfg Config, failures map[string]error, resolver *resolve.Dialer) string {
 	var texts []string
-	for _, endpoint := range endpoints {
+	for _, endpoint := range cfg.Endpoints {
 		text := "no response, or no leader"
 		if err := failures[endpoint]; err != nil {
 			text = err.Error()
 		} else if err := resolver.Problem(endpoint); err != nil {
 			text = err.Error()
+		}
+		if proxy := cfg.proxy(endpoint); proxy != nil {
+			endpoint += " via proxy " + proxy.Host // the whole URL may have a password
 		}
 		texts = append(texts, endpoint+": "+text)
 	}

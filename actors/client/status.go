@@ -2,7 +2,9 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"net"
 	"strings"
 	"sync"
 	"time"
@@ -21,10 +23,10 @@ const statusGrace = 3 * time.Second
 // ClusterStatus is for the lkactor command. It returns one member's view of the cluster, preferring
 // a member that knows a leader. Unlike [Dial], it succeeds without a quorum. It retries until a
 // member responds or ctx is done. It returns an error if the endpoints that respond belong to
-// different clusters.
-func (cfg Config) ClusterStatus(ctx context.Context) (*pb.ClusterStatus, error) {
+// different clusters. unresolved has an error for each endpoint that the DNS kept from responding.
+func (cfg Config) ClusterStatus(ctx context.Context) (view *pb.ClusterStatus, unresolved []error, err error) {
 	if err := cfg.validate(); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrInvalidArgument, err)
+		return nil, nil, fmt.Errorf("%w: %w", ErrInvalidArgument, err)
 	}
 	s := &survey{
 		cfg:      cfg,
@@ -32,7 +34,13 @@ func (cfg Config) ClusterStatus(ctx context.Context) (*pb.ClusterStatus, error) 
 		failures: make(map[string]error),
 	}
 	s.run(ctx)
-	return s.result(ctx)
+	for _, endpoint := range cfg.Endpoints {
+		if err := s.lookupError(endpoint); err != nil {
+			unresolved = append(unresolved, fmt.Errorf("%s: %w", endpoint, err))
+		}
+	}
+	view, err = s.result(ctx)
+	return view, unresolved, err
 }
 
 // A survey asks all endpoints for their view of the cluster.
@@ -121,7 +129,7 @@ func (s *survey) result(ctx context.Context) (*pb.ClusterStatus, error) {
 		return nil, s.rejection
 	}
 	if s.best == nil {
-		return nil, fmt.Errorf("%w (%s)", contextError(ctx), describeEndpoints(s.cfg.Endpoints, s.failures, &s.resolver))
+		return nil, fmt.Errorf("%w (%s)", contextError(ctx), describeEndpoints(s.cfg, s.failures, &s.resolver))
 	}
 
 	distinct := make(map[string]bool)
@@ -137,4 +145,16 @@ func (s *survey) result(ctx context.Context) (*pb.ClusterStatus, error) {
 			"correct the addresses, or stop the servers that should not be running", strings.Join(found, ", "))
 	}
 	return s.best, nil
+}
+
+// lookupError returns an error if an endpoint has not responded because of the DNS.
+func (s *survey) lookupError(endpoint string) error {
+	err, heard := s.failures[endpoint]
+	if !heard {
+		return s.resolver.Problem(endpoint)
+	}
+	if _, ok := errors.AsType[*net.DNSError](err); ok {
+		return err
+	}
+	return nil
 }

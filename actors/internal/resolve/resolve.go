@@ -35,8 +35,8 @@ const (
 // for concurrent use.
 type Dialer struct {
 	// Verified says that the caller checks who is at the other end of a connection. Only then are
-	// the last good addresses used for a name that no longer exists, because another service may
-	// have been given them.
+	// the last good addresses dialed once a name is known not to exist, because another service may
+	// have been given them. A connection that was made before that answer stays open either way.
 	Verified bool
 	// LookupHost, if set, replaces [net.LookupHost]. It must return an address or an error, at the
 	// latest when ctx is done.

@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"io"
@@ -157,6 +158,38 @@ func TestHTTPSProxy(t *testing.T) {
 	sh.env = append(sh.env, "HTTPS_PROXY="+tunnel.URL, "NO_PROXY=", "no_proxy=", "LKACTOR_SERVER=example.com:7411")
 	sh.run("lkactor run --ca ca.pem --lock a -- echo ran", 0, "^ran")
 	sh.run("lkactor cluster status --ca ca.pem", 1, "in-memory")
+}
+
+func TestStatusWarnsOfAnUnresolvedServer(t *testing.T) {
+	sh := newShell(t)
+	status := func(context.Context, *pb.GetClusterStatusRequest) (*pb.GetClusterStatusResponse, error) {
+		cluster := &pb.ClusterStatus{Leader: "a", Members: []*pb.Member{{Name: "a", Voter: true}}}
+		return &pb.GetClusterStatusResponse{Cluster: cluster}, nil
+	}
+	member := httptest.NewTLSServer(connect.NewUnaryHandlerSimple("/", status))
+	defer member.Close()
+	sh.writePEM("ca.pem", "CERTIFICATE", member.Certificate().Raw)
+
+	// The resolver rejects a name with an empty label without asking a name server.
+	sh.env = append(sh.env, "NO_PROXY=*", "LKACTOR_SERVER=locks..test:1,"+member.Listener.Addr().String())
+	sh.run("lkactor cluster status --ca ca.pem 2>&1 >/dev/null", 0, `^lkactor: locks\.\.test:1: DNS failed: .*\n$`)
+}
+
+func TestErrorNamesTheProxy(t *testing.T) {
+	sh := newShell(t)
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Host == "silent.test:1" {
+			<-r.Context().Done()
+		}
+		w.WriteHeader(http.StatusForbidden)
+	}))
+	defer proxy.Close()
+
+	address := proxy.Listener.Addr().String()
+	sh.env = append(sh.env, "HTTPS_PROXY=http://user:secret@"+address, "NO_PROXY=", "no_proxy=")
+	sh.await("lkactor cluster status --server refused.test:1,silent.test:1 --connect-timeout 500ms || echo $?",
+		`\(refused.test:1 via proxy `+address+`: HTTP 403 for CONNECT; silent.test:1 via proxy `+address+
+			`: no response.*\nCheck HTTPS_PROXY.*\n69\n$`)
 }
 
 // The gateway replaces its CA and the API key before the jobs' files are replaced.

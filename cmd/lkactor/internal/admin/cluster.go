@@ -86,12 +86,17 @@ the addresses in --server belong to different clusters.`,
 	conn.AddFlags(cmd.Flags())
 	out := cli.NewReporter(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		getStatus := func(ctx context.Context, cfg client.Config) (*pb.ClusterStatus, error) {
-			return cfg.ClusterStatus(ctx)
+		var unresolved []error
+		getStatus := func(ctx context.Context, cfg client.Config) (status *pb.ClusterStatus, err error) {
+			status, unresolved, err = cfg.ClusterStatus(ctx)
+			return status, err
 		}
 		status, err := cli.Reach(cmd.Context(), &conn, getStatus)
 		if err != nil {
 			return err
+		}
+		for _, err := range unresolved {
+			cli.PrintLine(cmd.ErrOrStderr(), fmt.Sprintf("lkactor: %v; check that name in --server or LKACTOR_SERVER", err))
 		}
 		if err := printCluster(out, status); err != nil {
 			return err
@@ -151,12 +156,11 @@ func checkLeader(cluster *pb.ClusterStatus) error {
 	return cli.Exitf(cli.ExitUnavailable, noLeader)
 }
 
-const dnsHint = "the lookup of its name is slow or has failed; check the name servers, and that the member is running"
+const dnsHint = "the lookup of its name is slow or has failed; check its spelling, the name servers, " +
+	"and that the member is running"
 
 // blamesDNS reports whether a member is unreachable, and the lookup of its name was slow or failed.
-func blamesDNS(m *pb.Member) bool {
-	return strings.Contains(m.Error, "DNS is slow") || strings.Contains(m.Error, "DNS failed")
-}
+func blamesDNS(m *pb.Member) bool { return cli.BlamesDNS(m.Error) }
 
 // checkRedundancy returns an error that says what to do about each server that takes no part in
 // the cluster, or nil if there is none.
@@ -168,8 +172,8 @@ func checkRedundancy(cluster *pb.ClusterStatus) error {
 			faults = append(faults, fmt.Sprintf("%q is unreachable: %s, or if it is gone for good, run %s",
 				m.Name, dnsHint, memberCommand("replace", m)))
 		case m.Error != "":
-			faults = append(faults, fmt.Sprintf("%q is unreachable: start it or check the network, "+
-				"or if it has lost its directory, run %s", m.Name, memberCommand("replace", m)))
+			faults = append(faults, fmt.Sprintf("%q is unreachable (down, frozen or cut off): start or restart it, "+
+				"check the network, or if it has lost its directory, run %s", m.Name, memberCommand("replace", m)))
 		case !m.Voter:
 			faults = append(faults, fmt.Sprintf("%q is not a voter yet: unless it is being added now, run %s",
 				m.Name, memberCommand("add", m)))

@@ -38,9 +38,9 @@ func TestStatusFailsWithoutRedundancy(t *testing.T) {
 		t.Errorf("a healthy cluster: %v", err)
 	}
 	for want, cluster := range map[string]*pb.ClusterStatus{
-		`"b" is unreachable.*cluster replace b b:1`: with(&pb.Member{Name: "b", Address: "b:1", Voter: true, Error: "EOF"}),
-		`"b" has no leader: .*read its log`:         with(&pb.Member{Name: "b", Voter: true, Problem: "has no leader"}),
-		`"b" is not a voter.*cluster add b b:1`:     with(&pb.Member{Name: "b", Address: "b:1"}),
+		`"b" .*frozen.*restart.*cluster replace b b:1`: with(&pb.Member{Name: "b", Address: "b:1", Voter: true, Error: "EOF"}),
+		`"b" has no leader: .*read its log`:            with(&pb.Member{Name: "b", Voter: true, Problem: "has no leader"}),
+		`"b" is not a voter.*cluster add b b:1`:        with(&pb.Member{Name: "b", Address: "b:1"}),
 		`"b" .* never added.*cluster add b b:1`: {
 			Members:  []*pb.Member{leader},
 			NotAdded: []*pb.Member{{Name: "b", Address: "b:1"}},

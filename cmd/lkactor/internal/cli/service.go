@@ -79,8 +79,20 @@ func authenticationError(err error) error {
 }
 
 func unavailableError(err error) error {
-	return Exitf(ExitUnavailable, "the lock service is unavailable: %w\n"+
-		"Check --server and --ca, and that 'lkactor serve' is running on a majority of the members.", err)
+	hint := "Check --server and --ca, and that 'lkactor serve' is running on a majority of the members."
+	switch text := err.Error(); {
+	case strings.Contains(text, " via proxy "):
+		hint = "Check HTTPS_PROXY and NO_PROXY, and that the proxy can connect to the members."
+	case BlamesDNS(text):
+		hint = "Check the spelling of that name in --server or the member list, the name servers, " +
+			"and that a majority of the members is running."
+	}
+	return Exitf(ExitUnavailable, "the lock service is unavailable: %w\n%s", err, hint)
+}
+
+// BlamesDNS reports whether an error message says that a lookup was slow or has failed.
+func BlamesDNS(message string) bool {
+	return strings.Contains(message, "DNS is slow") || strings.Contains(message, "DNS failed")
 }
 
 // IsLoopback reports whether address, the value of the given flag, is on the loopback interface.
