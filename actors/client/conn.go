@@ -73,6 +73,8 @@ type conn struct {
 	http   *http.Transport
 	rpcs   sync.Map // lazily created Connect clients, keyed by procedure or pb.Request field
 
+	anyMember bool // a probe succeeds without a leader
+
 	route   *route // nil unless the conn belongs to a network
 	latency *minLatency
 
@@ -88,7 +90,7 @@ type conn struct {
 
 // newConn returns a conn that connects on first use. Its batches are canceled when ctx is done.
 func newConn(ctx context.Context, cfg Config, endpoint string, resolver *resolve.Dialer) *conn {
-	c := &conn{url: cfg.scheme() + "://" + endpoint, apiKey: cfg.APIKey, latency: new(minLatency)}
+	c := &conn{url: cfg.scheme() + "://" + endpoint, apiKey: cfg.APIKey, anyMember: cfg.anyMember, latency: new(minLatency)}
 	dial := func(ctx context.Context, _, address string) (net.Conn, error) {
 		// A dial outlives its request, so that a later one can use the connection.
 		ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
@@ -159,6 +161,9 @@ func (c *conn) RoundTrip(ctx context.Context, req *pb.Request) (resp *pb.Respons
 		resp, err = c.bulk.roundTrip(ctx, req, size)
 	case req == probeRequest:
 		resp, err = c.unary(immediate(ctx), req)
+		if c.anyMember && isLeaderless(rpcError(err)) {
+			return new(pb.Response), nil
+		}
 	default: // not batched, because the response can be large
 		resp, err = c.unary(ctx, req)
 	}

@@ -32,6 +32,8 @@ type Config struct {
 	// of a lock for which an acquire has waited 3 s, and later the grant. Its handler must not block
 	// or call the client.
 	Logger *slog.Logger
+
+	anyMember bool // see DialAnyMember
 }
 
 func (cfg Config) scheme() string {
@@ -79,6 +81,13 @@ func Dial(ctx context.Context, cfg Config) (*Client, error) {
 		return nil, fmt.Errorf("dial: %w: %w", ErrInvalidArgument, err)
 	}
 	return dial(ctx, cfg, &resolve.Dialer{Verified: cfg.TLS != nil})
+}
+
+// DialAnyMember is for the lkactor command. It is like [Dial], but settles for a member without a
+// leader. Such a member delays its answer, so one that has a leader is still preferred.
+func DialAnyMember(ctx context.Context, cfg Config) (*Client, error) {
+	cfg.anyMember = true
+	return Dial(ctx, cfg)
 }
 
 func dial(ctx context.Context, cfg Config, resolver *resolve.Dialer) (*Client, error) {

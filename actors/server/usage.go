@@ -31,7 +31,7 @@ const (
 	// maxExcessCalls is how many calls over the limit may be waiting for their error response. The
 	// streams of any further calls are reset.
 	maxExcessCalls = 2048
-	// maxHistoryCalls limits a user's calls of ListHistory and ReadHistory. A limit for all users
+	// maxHistoryCalls limits a user's calls of ReadHistory. A limit for all users
 	// together would let one who stops reading lock the others out.
 	maxHistoryCalls = 4
 	// itemBytes is the overhead charged for each request in a Batch.
@@ -84,7 +84,7 @@ func mayBeReserved(req *pb.Request) bool {
 type userUsage struct {
 	conns       gauge
 	watches     gauge
-	history     gauge // calls of ListHistory and ReadHistory
+	history     gauge // calls of ReadHistory
 	excessCalls gauge
 	calls       [reservedCall + 1]gauge
 	// Reserved calls use reservedBytes once sharedBytes is full. Other calls never use

@@ -51,7 +51,7 @@ type Silence struct {
 }
 
 // A Witness follows the commands of a live machine, to tell whether a lease expired because of its
-// job or because of the service. The console and "lkactor explain" both use it, so that they agree.
+// job or because of the service. The console and the history both use it, so that they agree.
 // The zero value is ready to use. It is not safe for concurrent use.
 type Witness struct {
 	outages  []Outage          // oldest first

@@ -308,205 +308,27 @@ func (x *BackupResponse) GetData() []byte {
 	return nil
 }
 
-// HistoryFile describes a history file. It ends at or before the next one of the same member.
-type HistoryFile struct {
-	state  protoimpl.MessageState `protogen:"open.v1"`
-	Member string                 `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
-	// Commands are numbered from 1, alike on all members.
-	FirstCommand uint64 `protobuf:"varint,2,opt,name=first_command,json=firstCommand,proto3" json:"first_command,omitempty"`
-	// The time of the file's snapshot, on the wall clock and in nanoseconds on the engine's (E5).
-	Start      *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=start,proto3" json:"start,omitempty"`
-	EngineTime int64                  `protobuf:"varint,4,opt,name=engine_time,json=engineTime,proto3" json:"engine_time,omitempty"`
-	// When the member last wrote to the file.
-	Modified      *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=modified,proto3" json:"modified,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *HistoryFile) Reset() {
-	*x = HistoryFile{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[6]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *HistoryFile) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*HistoryFile) ProtoMessage() {}
-
-func (x *HistoryFile) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[6]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use HistoryFile.ProtoReflect.Descriptor instead.
-func (*HistoryFile) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{6}
-}
-
-func (x *HistoryFile) GetMember() string {
-	if x != nil {
-		return x.Member
-	}
-	return ""
-}
-
-func (x *HistoryFile) GetFirstCommand() uint64 {
-	if x != nil {
-		return x.FirstCommand
-	}
-	return 0
-}
-
-func (x *HistoryFile) GetStart() *timestamppb.Timestamp {
-	if x != nil {
-		return x.Start
-	}
-	return nil
-}
-
-func (x *HistoryFile) GetEngineTime() int64 {
-	if x != nil {
-		return x.EngineTime
-	}
-	return 0
-}
-
-func (x *HistoryFile) GetModified() *timestamppb.Timestamp {
-	if x != nil {
-		return x.Modified
-	}
-	return nil
-}
-
-type ListHistoryRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *ListHistoryRequest) Reset() {
-	*x = ListHistoryRequest{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[7]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *ListHistoryRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*ListHistoryRequest) ProtoMessage() {}
-
-func (x *ListHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[7]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use ListHistoryRequest.ProtoReflect.Descriptor instead.
-func (*ListHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{7}
-}
-
-type ListHistoryResponse struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// Grouped by member, oldest first.
-	Files []*HistoryFile `protobuf:"bytes,1,rep,name=files,proto3" json:"files,omitempty"`
-	// The member that was called, and the number of commands that it has applied.
-	Member  string `protobuf:"bytes,2,opt,name=member,proto3" json:"member,omitempty"`
-	Applied uint64 `protobuf:"varint,3,opt,name=applied,proto3" json:"applied,omitempty"`
-	// One message for each member or file that is missing from the list.
-	Problems      []string `protobuf:"bytes,4,rep,name=problems,proto3" json:"problems,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *ListHistoryResponse) Reset() {
-	*x = ListHistoryResponse{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[8]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *ListHistoryResponse) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*ListHistoryResponse) ProtoMessage() {}
-
-func (x *ListHistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[8]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use ListHistoryResponse.ProtoReflect.Descriptor instead.
-func (*ListHistoryResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{8}
-}
-
-func (x *ListHistoryResponse) GetFiles() []*HistoryFile {
-	if x != nil {
-		return x.Files
-	}
-	return nil
-}
-
-func (x *ListHistoryResponse) GetMember() string {
-	if x != nil {
-		return x.Member
-	}
-	return ""
-}
-
-func (x *ListHistoryResponse) GetApplied() uint64 {
-	if x != nil {
-		return x.Applied
-	}
-	return 0
-}
-
-func (x *ListHistoryResponse) GetProblems() []string {
-	if x != nil {
-		return x.Problems
-	}
-	return nil
-}
-
-// The fields are as in HistoryFile.
+// All fields are optional. The result has more than was asked for, namely what is needed to explain
+// it: the state from some time before from, a few minutes after to, and other events of the same
+// locks. It always has the outages, gaps and deadlocks. If it has the start of a lease or request, it
+// also has its end.
 type ReadHistoryRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Member        string                 `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
-	FirstCommand  uint64                 `protobuf:"varint,2,opt,name=first_command,json=firstCommand,proto3" json:"first_command,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	From  *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=from,proto3" json:"from,omitempty"`
+	To    *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=to,proto3" json:"to,omitempty"`
+	// Of the following three fields, only the first one that is set applies.
+	Lock string `protobuf:"bytes,5,opt,name=lock,proto3" json:"lock,omitempty"`
+	// A session's name, NAME#AGE, either one with @HOST, or its ID.
+	Client string `protobuf:"bytes,6,opt,name=client,proto3" json:"client,omitempty"`
+	// Select expiries, revocations, rejected requests and waits.
+	Problems      bool `protobuf:"varint,7,opt,name=problems,proto3" json:"problems,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReadHistoryRequest) Reset() {
 	*x = ReadHistoryRequest{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[9]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -518,7 +340,7 @@ func (x *ReadHistoryRequest) String() string {
 func (*ReadHistoryRequest) ProtoMessage() {}
 
 func (x *ReadHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[9]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -531,34 +353,64 @@ func (x *ReadHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadHistoryRequest.ProtoReflect.Descriptor instead.
 func (*ReadHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{9}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{6}
 }
 
-func (x *ReadHistoryRequest) GetMember() string {
+func (x *ReadHistoryRequest) GetFrom() *timestamppb.Timestamp {
 	if x != nil {
-		return x.Member
+		return x.From
+	}
+	return nil
+}
+
+func (x *ReadHistoryRequest) GetTo() *timestamppb.Timestamp {
+	if x != nil {
+		return x.To
+	}
+	return nil
+}
+
+func (x *ReadHistoryRequest) GetLock() string {
+	if x != nil {
+		return x.Lock
 	}
 	return ""
 }
 
-func (x *ReadHistoryRequest) GetFirstCommand() uint64 {
+func (x *ReadHistoryRequest) GetClient() string {
 	if x != nil {
-		return x.FirstCommand
+		return x.Client
 	}
-	return 0
+	return ""
+}
+
+func (x *ReadHistoryRequest) GetProblems() bool {
+	if x != nil {
+		return x.Problems
+	}
+	return false
 }
 
 type ReadHistoryResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The next chunk of the file.
-	Data          []byte `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
+	// There may be none: a search responds about once a second, to show its progress.
+	Events []*Event `protobuf:"bytes,2,rep,name=events,proto3" json:"events,omitempty"`
+	// Why files, parts of files or members have been skipped.
+	Warnings []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// When the history begins, and the time of the called member's latest command. Either may be unset.
+	First *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=first,proto3" json:"first,omitempty"`
+	Last  *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=last,proto3" json:"last,omitempty"`
+	// The time up to which the history has been read.
+	Position *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=position,proto3" json:"position,omitempty"`
+	// In the last response: the history goes on after position, but that part is missing or unreadable.
+	EndIsLost     bool `protobuf:"varint,7,opt,name=end_is_lost,json=endIsLost,proto3" json:"end_is_lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReadHistoryResponse) Reset() {
 	*x = ReadHistoryResponse{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[10]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -570,7 +422,7 @@ func (x *ReadHistoryResponse) String() string {
 func (*ReadHistoryResponse) ProtoMessage() {}
 
 func (x *ReadHistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[10]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -583,14 +435,49 @@ func (x *ReadHistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadHistoryResponse.ProtoReflect.Descriptor instead.
 func (*ReadHistoryResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{7}
 }
 
-func (x *ReadHistoryResponse) GetData() []byte {
+func (x *ReadHistoryResponse) GetEvents() []*Event {
 	if x != nil {
-		return x.Data
+		return x.Events
 	}
 	return nil
+}
+
+func (x *ReadHistoryResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+func (x *ReadHistoryResponse) GetFirst() *timestamppb.Timestamp {
+	if x != nil {
+		return x.First
+	}
+	return nil
+}
+
+func (x *ReadHistoryResponse) GetLast() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Last
+	}
+	return nil
+}
+
+func (x *ReadHistoryResponse) GetPosition() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
+func (x *ReadHistoryResponse) GetEndIsLost() bool {
+	if x != nil {
+		return x.EndIsLost
+	}
+	return false
 }
 
 // ClusterStatus is one member's view of the cluster.
@@ -614,7 +501,7 @@ type ClusterStatus struct {
 
 func (x *ClusterStatus) Reset() {
 	*x = ClusterStatus{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[11]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -626,7 +513,7 @@ func (x *ClusterStatus) String() string {
 func (*ClusterStatus) ProtoMessage() {}
 
 func (x *ClusterStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[11]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -639,7 +526,7 @@ func (x *ClusterStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatus.ProtoReflect.Descriptor instead.
 func (*ClusterStatus) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ClusterStatus) GetLeader() string {
@@ -710,7 +597,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[12]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -722,7 +609,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[12]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -735,7 +622,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Member) GetName() string {
@@ -802,7 +689,7 @@ type GetClusterStatusRequest struct {
 
 func (x *GetClusterStatusRequest) Reset() {
 	*x = GetClusterStatusRequest{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[13]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -814,7 +701,7 @@ func (x *GetClusterStatusRequest) String() string {
 func (*GetClusterStatusRequest) ProtoMessage() {}
 
 func (x *GetClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[13]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -827,7 +714,7 @@ func (x *GetClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{10}
 }
 
 type GetClusterStatusResponse struct {
@@ -839,7 +726,7 @@ type GetClusterStatusResponse struct {
 
 func (x *GetClusterStatusResponse) Reset() {
 	*x = GetClusterStatusResponse{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[14]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -851,7 +738,7 @@ func (x *GetClusterStatusResponse) String() string {
 func (*GetClusterStatusResponse) ProtoMessage() {}
 
 func (x *GetClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[14]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -864,7 +751,7 @@ func (x *GetClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GetClusterStatusResponse) GetCluster() *ClusterStatus {
@@ -885,7 +772,7 @@ type AddMemberRequest struct {
 
 func (x *AddMemberRequest) Reset() {
 	*x = AddMemberRequest{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[15]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -897,7 +784,7 @@ func (x *AddMemberRequest) String() string {
 func (*AddMemberRequest) ProtoMessage() {}
 
 func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[15]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -910,7 +797,7 @@ func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberRequest.ProtoReflect.Descriptor instead.
 func (*AddMemberRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *AddMemberRequest) GetName() string {
@@ -936,7 +823,7 @@ type AddMemberResponse struct {
 
 func (x *AddMemberResponse) Reset() {
 	*x = AddMemberResponse{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[16]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -948,7 +835,7 @@ func (x *AddMemberResponse) String() string {
 func (*AddMemberResponse) ProtoMessage() {}
 
 func (x *AddMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[16]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -961,7 +848,7 @@ func (x *AddMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberResponse.ProtoReflect.Descriptor instead.
 func (*AddMemberResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *AddMemberResponse) GetCluster() *ClusterStatus {
@@ -980,7 +867,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[17]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -992,7 +879,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[17]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1005,7 +892,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RemoveMemberRequest) GetName() string {
@@ -1024,7 +911,7 @@ type RemoveMemberResponse struct {
 
 func (x *RemoveMemberResponse) Reset() {
 	*x = RemoveMemberResponse{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[18]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1036,7 +923,7 @@ func (x *RemoveMemberResponse) String() string {
 func (*RemoveMemberResponse) ProtoMessage() {}
 
 func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[18]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1049,7 +936,7 @@ func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RemoveMemberResponse) GetCluster() *ClusterStatus {
@@ -1070,7 +957,7 @@ type ReplaceMemberRequest struct {
 
 func (x *ReplaceMemberRequest) Reset() {
 	*x = ReplaceMemberRequest{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[19]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1082,7 +969,7 @@ func (x *ReplaceMemberRequest) String() string {
 func (*ReplaceMemberRequest) ProtoMessage() {}
 
 func (x *ReplaceMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[19]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1095,7 +982,7 @@ func (x *ReplaceMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceMemberRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceMemberRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ReplaceMemberRequest) GetName() string {
@@ -1121,7 +1008,7 @@ type ReplaceMemberResponse struct {
 
 func (x *ReplaceMemberResponse) Reset() {
 	*x = ReplaceMemberResponse{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[20]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1133,7 +1020,7 @@ func (x *ReplaceMemberResponse) String() string {
 func (*ReplaceMemberResponse) ProtoMessage() {}
 
 func (x *ReplaceMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[20]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1146,7 +1033,7 @@ func (x *ReplaceMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceMemberResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceMemberResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ReplaceMemberResponse) GetCluster() *ClusterStatus {
@@ -1166,7 +1053,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[21]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1178,7 +1065,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[21]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1191,7 +1078,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TransferLeaderRequest) GetName() string {
@@ -1210,7 +1097,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[22]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1222,7 +1109,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[22]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1235,7 +1122,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TransferLeaderResponse) GetCluster() *ClusterStatus {
@@ -1265,25 +1152,20 @@ const file_lkactor_v1_admin_proto_rawDesc = "" +
 	"\x06leases\x18\x01 \x03(\v2\x11.lkactor.v1.LeaseR\x06leases\"\x0f\n" +
 	"\rBackupRequest\"$\n" +
 	"\x0eBackupResponse\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\"\xd5\x01\n" +
-	"\vHistoryFile\x12\x16\n" +
-	"\x06member\x18\x01 \x01(\tR\x06member\x12#\n" +
-	"\rfirst_command\x18\x02 \x01(\x04R\ffirstCommand\x120\n" +
-	"\x05start\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05start\x12\x1f\n" +
-	"\vengine_time\x18\x04 \x01(\x03R\n" +
-	"engineTime\x126\n" +
-	"\bmodified\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\bmodified\"\x14\n" +
-	"\x12ListHistoryRequest\"\x92\x01\n" +
-	"\x13ListHistoryResponse\x12-\n" +
-	"\x05files\x18\x01 \x03(\v2\x17.lkactor.v1.HistoryFileR\x05files\x12\x16\n" +
-	"\x06member\x18\x02 \x01(\tR\x06member\x12\x18\n" +
-	"\aapplied\x18\x03 \x01(\x04R\aapplied\x12\x1a\n" +
-	"\bproblems\x18\x04 \x03(\tR\bproblems\"Q\n" +
-	"\x12ReadHistoryRequest\x12\x16\n" +
-	"\x06member\x18\x01 \x01(\tR\x06member\x12#\n" +
-	"\rfirst_command\x18\x02 \x01(\x04R\ffirstCommand\")\n" +
-	"\x13ReadHistoryResponse\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\"\xfe\x01\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"\xdb\x01\n" +
+	"\x12ReadHistoryRequest\x12.\n" +
+	"\x04from\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04from\x12*\n" +
+	"\x02to\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x02to\x12\x12\n" +
+	"\x04lock\x18\x05 \x01(\tR\x04lock\x12\x16\n" +
+	"\x06client\x18\x06 \x01(\tR\x06client\x12\x1a\n" +
+	"\bproblems\x18\a \x01(\bR\bproblemsJ\x04\b\x01\x10\x02J\x04\b\x02\x10\x03R\x06memberR\rfirst_command\"\xa2\x02\n" +
+	"\x13ReadHistoryResponse\x12)\n" +
+	"\x06events\x18\x02 \x03(\v2\x11.lkactor.v1.EventR\x06events\x12\x1a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\x120\n" +
+	"\x05first\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05first\x12.\n" +
+	"\x04last\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04last\x126\n" +
+	"\bposition\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\bposition\x12\x1e\n" +
+	"\vend_is_lost\x18\a \x01(\bR\tendIsLostJ\x04\b\x01\x10\x02R\x04data\"\xfe\x01\n" +
 	"\rClusterStatus\x12\x16\n" +
 	"\x06leader\x18\x01 \x01(\tR\x06leader\x12=\n" +
 	"\fleader_since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\vleaderSince\x12,\n" +
@@ -1323,12 +1205,11 @@ const file_lkactor_v1_admin_proto_rawDesc = "" +
 	"\x15TransferLeaderRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"M\n" +
 	"\x16TransferLeaderResponse\x123\n" +
-	"\acluster\x18\x01 \x01(\v2\x19.lkactor.v1.ClusterStatusR\acluster2\xb5\x06\n" +
+	"\acluster\x18\x01 \x01(\v2\x19.lkactor.v1.ClusterStatusR\acluster2\xe5\x05\n" +
 	"\fAdminService\x12?\n" +
 	"\x06Revoke\x12\x19.lkactor.v1.RevokeRequest\x1a\x1a.lkactor.v1.RevokeResponse\x12T\n" +
 	"\rRevokeSession\x12 .lkactor.v1.RevokeSessionRequest\x1a!.lkactor.v1.RevokeSessionResponse\x12A\n" +
-	"\x06Backup\x12\x19.lkactor.v1.BackupRequest\x1a\x1a.lkactor.v1.BackupResponse0\x01\x12N\n" +
-	"\vListHistory\x12\x1e.lkactor.v1.ListHistoryRequest\x1a\x1f.lkactor.v1.ListHistoryResponse\x12P\n" +
+	"\x06Backup\x12\x19.lkactor.v1.BackupRequest\x1a\x1a.lkactor.v1.BackupResponse0\x01\x12P\n" +
 	"\vReadHistory\x12\x1e.lkactor.v1.ReadHistoryRequest\x1a\x1f.lkactor.v1.ReadHistoryResponse0\x01\x12]\n" +
 	"\x10GetClusterStatus\x12#.lkactor.v1.GetClusterStatusRequest\x1a$.lkactor.v1.GetClusterStatusResponse\x12H\n" +
 	"\tAddMember\x12\x1c.lkactor.v1.AddMemberRequest\x1a\x1d.lkactor.v1.AddMemberResponse\x12Q\n" +
@@ -1348,7 +1229,7 @@ func file_lkactor_v1_admin_proto_rawDescGZIP() []byte {
 	return file_lkactor_v1_admin_proto_rawDescData
 }
 
-var file_lkactor_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_lkactor_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_lkactor_v1_admin_proto_goTypes = []any{
 	(*RevokeRequest)(nil),            // 0: lkactor.v1.RevokeRequest
 	(*RevokeResponse)(nil),           // 1: lkactor.v1.RevokeResponse
@@ -1356,67 +1237,66 @@ var file_lkactor_v1_admin_proto_goTypes = []any{
 	(*RevokeSessionResponse)(nil),    // 3: lkactor.v1.RevokeSessionResponse
 	(*BackupRequest)(nil),            // 4: lkactor.v1.BackupRequest
 	(*BackupResponse)(nil),           // 5: lkactor.v1.BackupResponse
-	(*HistoryFile)(nil),              // 6: lkactor.v1.HistoryFile
-	(*ListHistoryRequest)(nil),       // 7: lkactor.v1.ListHistoryRequest
-	(*ListHistoryResponse)(nil),      // 8: lkactor.v1.ListHistoryResponse
-	(*ReadHistoryRequest)(nil),       // 9: lkactor.v1.ReadHistoryRequest
-	(*ReadHistoryResponse)(nil),      // 10: lkactor.v1.ReadHistoryResponse
-	(*ClusterStatus)(nil),            // 11: lkactor.v1.ClusterStatus
-	(*Member)(nil),                   // 12: lkactor.v1.Member
-	(*GetClusterStatusRequest)(nil),  // 13: lkactor.v1.GetClusterStatusRequest
-	(*GetClusterStatusResponse)(nil), // 14: lkactor.v1.GetClusterStatusResponse
-	(*AddMemberRequest)(nil),         // 15: lkactor.v1.AddMemberRequest
-	(*AddMemberResponse)(nil),        // 16: lkactor.v1.AddMemberResponse
-	(*RemoveMemberRequest)(nil),      // 17: lkactor.v1.RemoveMemberRequest
-	(*RemoveMemberResponse)(nil),     // 18: lkactor.v1.RemoveMemberResponse
-	(*ReplaceMemberRequest)(nil),     // 19: lkactor.v1.ReplaceMemberRequest
-	(*ReplaceMemberResponse)(nil),    // 20: lkactor.v1.ReplaceMemberResponse
-	(*TransferLeaderRequest)(nil),    // 21: lkactor.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),   // 22: lkactor.v1.TransferLeaderResponse
-	(*Lease)(nil),                    // 23: lkactor.v1.Lease
-	(*timestamppb.Timestamp)(nil),    // 24: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),      // 25: google.protobuf.Duration
+	(*ReadHistoryRequest)(nil),       // 6: lkactor.v1.ReadHistoryRequest
+	(*ReadHistoryResponse)(nil),      // 7: lkactor.v1.ReadHistoryResponse
+	(*ClusterStatus)(nil),            // 8: lkactor.v1.ClusterStatus
+	(*Member)(nil),                   // 9: lkactor.v1.Member
+	(*GetClusterStatusRequest)(nil),  // 10: lkactor.v1.GetClusterStatusRequest
+	(*GetClusterStatusResponse)(nil), // 11: lkactor.v1.GetClusterStatusResponse
+	(*AddMemberRequest)(nil),         // 12: lkactor.v1.AddMemberRequest
+	(*AddMemberResponse)(nil),        // 13: lkactor.v1.AddMemberResponse
+	(*RemoveMemberRequest)(nil),      // 14: lkactor.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil),     // 15: lkactor.v1.RemoveMemberResponse
+	(*ReplaceMemberRequest)(nil),     // 16: lkactor.v1.ReplaceMemberRequest
+	(*ReplaceMemberResponse)(nil),    // 17: lkactor.v1.ReplaceMemberResponse
+	(*TransferLeaderRequest)(nil),    // 18: lkactor.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),   // 19: lkactor.v1.TransferLeaderResponse
+	(*Lease)(nil),                    // 20: lkactor.v1.Lease
+	(*timestamppb.Timestamp)(nil),    // 21: google.protobuf.Timestamp
+	(*Event)(nil),                    // 22: lkactor.v1.Event
+	(*durationpb.Duration)(nil),      // 23: google.protobuf.Duration
 }
 var file_lkactor_v1_admin_proto_depIdxs = []int32{
-	23, // 0: lkactor.v1.RevokeResponse.lease:type_name -> lkactor.v1.Lease
-	23, // 1: lkactor.v1.RevokeSessionResponse.leases:type_name -> lkactor.v1.Lease
-	24, // 2: lkactor.v1.HistoryFile.start:type_name -> google.protobuf.Timestamp
-	24, // 3: lkactor.v1.HistoryFile.modified:type_name -> google.protobuf.Timestamp
-	6,  // 4: lkactor.v1.ListHistoryResponse.files:type_name -> lkactor.v1.HistoryFile
-	24, // 5: lkactor.v1.ClusterStatus.leader_since:type_name -> google.protobuf.Timestamp
-	12, // 6: lkactor.v1.ClusterStatus.members:type_name -> lkactor.v1.Member
-	12, // 7: lkactor.v1.ClusterStatus.not_added:type_name -> lkactor.v1.Member
-	25, // 8: lkactor.v1.Member.clock_skew:type_name -> google.protobuf.Duration
-	11, // 9: lkactor.v1.GetClusterStatusResponse.cluster:type_name -> lkactor.v1.ClusterStatus
-	11, // 10: lkactor.v1.AddMemberResponse.cluster:type_name -> lkactor.v1.ClusterStatus
-	11, // 11: lkactor.v1.RemoveMemberResponse.cluster:type_name -> lkactor.v1.ClusterStatus
-	11, // 12: lkactor.v1.ReplaceMemberResponse.cluster:type_name -> lkactor.v1.ClusterStatus
-	11, // 13: lkactor.v1.TransferLeaderResponse.cluster:type_name -> lkactor.v1.ClusterStatus
-	0,  // 14: lkactor.v1.AdminService.Revoke:input_type -> lkactor.v1.RevokeRequest
-	2,  // 15: lkactor.v1.AdminService.RevokeSession:input_type -> lkactor.v1.RevokeSessionRequest
-	4,  // 16: lkactor.v1.AdminService.Backup:input_type -> lkactor.v1.BackupRequest
-	7,  // 17: lkactor.v1.AdminService.ListHistory:input_type -> lkactor.v1.ListHistoryRequest
-	9,  // 18: lkactor.v1.AdminService.ReadHistory:input_type -> lkactor.v1.ReadHistoryRequest
-	13, // 19: lkactor.v1.AdminService.GetClusterStatus:input_type -> lkactor.v1.GetClusterStatusRequest
-	15, // 20: lkactor.v1.AdminService.AddMember:input_type -> lkactor.v1.AddMemberRequest
-	17, // 21: lkactor.v1.AdminService.RemoveMember:input_type -> lkactor.v1.RemoveMemberRequest
-	19, // 22: lkactor.v1.AdminService.ReplaceMember:input_type -> lkactor.v1.ReplaceMemberRequest
-	21, // 23: lkactor.v1.AdminService.TransferLeader:input_type -> lkactor.v1.TransferLeaderRequest
-	1,  // 24: lkactor.v1.AdminService.Revoke:output_type -> lkactor.v1.RevokeResponse
-	3,  // 25: lkactor.v1.AdminService.RevokeSession:output_type -> lkactor.v1.RevokeSessionResponse
-	5,  // 26: lkactor.v1.AdminService.Backup:output_type -> lkactor.v1.BackupResponse
-	8,  // 27: lkactor.v1.AdminService.ListHistory:output_type -> lkactor.v1.ListHistoryResponse
-	10, // 28: lkactor.v1.AdminService.ReadHistory:output_type -> lkactor.v1.ReadHistoryResponse
-	14, // 29: lkactor.v1.AdminService.GetClusterStatus:output_type -> lkactor.v1.GetClusterStatusResponse
-	16, // 30: lkactor.v1.AdminService.AddMember:output_type -> lkactor.v1.AddMemberResponse
-	18, // 31: lkactor.v1.AdminService.RemoveMember:output_type -> lkactor.v1.RemoveMemberResponse
-	20, // 32: lkactor.v1.AdminService.ReplaceMember:output_type -> lkactor.v1.ReplaceMemberResponse
-	22, // 33: lkactor.v1.AdminService.TransferLeader:output_type -> lkactor.v1.TransferLeaderResponse
-	24, // [24:34] is the sub-list for method output_type
-	14, // [14:24] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	20, // 0: lkactor.v1.RevokeResponse.lease:type_name -> lkactor.v1.Lease
+	20, // 1: lkactor.v1.RevokeSessionResponse.leases:type_name -> lkactor.v1.Lease
+	21, // 2: lkactor.v1.ReadHistoryRequest.from:type_name -> google.protobuf.Timestamp
+	21, // 3: lkactor.v1.ReadHistoryRequest.to:type_name -> google.protobuf.Timestamp
+	22, // 4: lkactor.v1.ReadHistoryResponse.events:type_name -> lkactor.v1.Event
+	21, // 5: lkactor.v1.ReadHistoryResponse.first:type_name -> google.protobuf.Timestamp
+	21, // 6: lkactor.v1.ReadHistoryResponse.last:type_name -> google.protobuf.Timestamp
+	21, // 7: lkactor.v1.ReadHistoryResponse.position:type_name -> google.protobuf.Timestamp
+	21, // 8: lkactor.v1.ClusterStatus.leader_since:type_name -> google.protobuf.Timestamp
+	9,  // 9: lkactor.v1.ClusterStatus.members:type_name -> lkactor.v1.Member
+	9,  // 10: lkactor.v1.ClusterStatus.not_added:type_name -> lkactor.v1.Member
+	23, // 11: lkactor.v1.Member.clock_skew:type_name -> google.protobuf.Duration
+	8,  // 12: lkactor.v1.GetClusterStatusResponse.cluster:type_name -> lkactor.v1.ClusterStatus
+	8,  // 13: lkactor.v1.AddMemberResponse.cluster:type_name -> lkactor.v1.ClusterStatus
+	8,  // 14: lkactor.v1.RemoveMemberResponse.cluster:type_name -> lkactor.v1.ClusterStatus
+	8,  // 15: lkactor.v1.ReplaceMemberResponse.cluster:type_name -> lkactor.v1.ClusterStatus
+	8,  // 16: lkactor.v1.TransferLeaderResponse.cluster:type_name -> lkactor.v1.ClusterStatus
+	0,  // 17: lkactor.v1.AdminService.Revoke:input_type -> lkactor.v1.RevokeRequest
+	2,  // 18: lkactor.v1.AdminService.RevokeSession:input_type -> lkactor.v1.RevokeSessionRequest
+	4,  // 19: lkactor.v1.AdminService.Backup:input_type -> lkactor.v1.BackupRequest
+	6,  // 20: lkactor.v1.AdminService.ReadHistory:input_type -> lkactor.v1.ReadHistoryRequest
+	10, // 21: lkactor.v1.AdminService.GetClusterStatus:input_type -> lkactor.v1.GetClusterStatusRequest
+	12, // 22: lkactor.v1.AdminService.AddMember:input_type -> lkactor.v1.AddMemberRequest
+	14, // 23: lkactor.v1.AdminService.RemoveMember:input_type -> lkactor.v1.RemoveMemberRequest
+	16, // 24: lkactor.v1.AdminService.ReplaceMember:input_type -> lkactor.v1.ReplaceMemberRequest
+	18, // 25: lkactor.v1.AdminService.TransferLeader:input_type -> lkactor.v1.TransferLeaderRequest
+	1,  // 26: lkactor.v1.AdminService.Revoke:output_type -> lkactor.v1.RevokeResponse
+	3,  // 27: lkactor.v1.AdminService.RevokeSession:output_type -> lkactor.v1.RevokeSessionResponse
+	5,  // 28: lkactor.v1.AdminService.Backup:output_type -> lkactor.v1.BackupResponse
+	7,  // 29: lkactor.v1.AdminService.ReadHistory:output_type -> lkactor.v1.ReadHistoryResponse
+	11, // 30: lkactor.v1.AdminService.GetClusterStatus:output_type -> lkactor.v1.GetClusterStatusResponse
+	13, // 31: lkactor.v1.AdminService.AddMember:output_type -> lkactor.v1.AddMemberResponse
+	15, // 32: lkactor.v1.AdminService.RemoveMember:output_type -> lkactor.v1.RemoveMemberResponse
+	17, // 33: lkactor.v1.AdminService.ReplaceMember:output_type -> lkactor.v1.ReplaceMemberResponse
+	19, // 34: lkactor.v1.AdminService.TransferLeader:output_type -> lkactor.v1.TransferLeaderResponse
+	26, // [26:35] is the sub-list for method output_type
+	17, // [17:26] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_admin_proto_init() }
@@ -1431,7 +1311,7 @@ func file_lkactor_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lkactor_v1_admin_proto_rawDesc), len(file_lkactor_v1_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   23,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -170,6 +170,21 @@ const (
 	EventType_EVENT_TYPE_WRITE_REJECTED EventType = 10
 	EventType_EVENT_TYPE_SESSION_OPENED EventType = 11
 	EventType_EVENT_TYPE_SESSION_ENDED  EventType = 12
+	// The store accepted a Write or Delete.
+	EventType_EVENT_TYPE_WRITE_ACCEPTED EventType = 13
+	// An acquire got ACQUIRE_STATUS_LOCKED.
+	EventType_EVENT_TYPE_REFUSED EventType = 14
+	// A request failed or, if error is unset, found nothing left to release or close.
+	EventType_EVENT_TYPE_REJECTED EventType = 15
+	// A new leader took over, or a single server restarted.
+	EventType_EVENT_TYPE_LEADER_CHANGED EventType = 16
+	// The leader missed a deadline, and has recovered.
+	EventType_EVENT_TYPE_STALLED EventType = 17
+	// A mark: the history is complete up to this command and time.
+	EventType_EVENT_TYPE_PROGRESS EventType = 18
+	// Only from ReadHistory: the history is missing until time. The repeated events that follow
+	// replace all earlier leases, requests and minimum holds.
+	EventType_EVENT_TYPE_GAP EventType = 19
 )
 
 // Enum value maps for EventType.
@@ -188,6 +203,13 @@ var (
 		10: "EVENT_TYPE_WRITE_REJECTED",
 		11: "EVENT_TYPE_SESSION_OPENED",
 		12: "EVENT_TYPE_SESSION_ENDED",
+		13: "EVENT_TYPE_WRITE_ACCEPTED",
+		14: "EVENT_TYPE_REFUSED",
+		15: "EVENT_TYPE_REJECTED",
+		16: "EVENT_TYPE_LEADER_CHANGED",
+		17: "EVENT_TYPE_STALLED",
+		18: "EVENT_TYPE_PROGRESS",
+		19: "EVENT_TYPE_GAP",
 	}
 	EventType_value = map[string]int32{
 		"EVENT_TYPE_UNSPECIFIED":      0,
@@ -203,6 +225,13 @@ var (
 		"EVENT_TYPE_WRITE_REJECTED":   10,
 		"EVENT_TYPE_SESSION_OPENED":   11,
 		"EVENT_TYPE_SESSION_ENDED":    12,
+		"EVENT_TYPE_WRITE_ACCEPTED":   13,
+		"EVENT_TYPE_REFUSED":          14,
+		"EVENT_TYPE_REJECTED":         15,
+		"EVENT_TYPE_LEADER_CHANGED":   16,
+		"EVENT_TYPE_STALLED":          17,
+		"EVENT_TYPE_PROGRESS":         18,
+		"EVENT_TYPE_GAP":              19,
 	}
 )
 
@@ -1154,18 +1183,49 @@ type Event struct {
 	Token    int64                  `protobuf:"varint,7,opt,name=token,proto3" json:"token,omitempty"`
 	Slot     *uint32                `protobuf:"varint,8,opt,name=slot,proto3,oneof" json:"slot,omitempty"`
 	Cause    Cause                  `protobuf:"varint,9,opt,name=cause,proto3,enum=lkactor.v1.Cause" json:"cause,omitempty"`
-	// The user who revoked (CAUSE_REVOKED) or whose write was rejected.
+	// The user who revoked (CAUSE_REVOKED), or who sent the request whose outcome this is.
 	User string `protobuf:"bytes,10,opt,name=user,proto3" json:"user,omitempty"`
 	// For a deadlock, as in AcquireResponse.
 	Cycle []*WaitEdge `protobuf:"bytes,11,rep,name=cycle,proto3" json:"cycle,omitempty"`
 	// For a rejected write: its key, and the highest token that the store has accepted.
 	Key           string `protobuf:"bytes,12,opt,name=key,proto3" json:"key,omitempty"`
 	AcceptedToken int64  `protobuf:"varint,13,opt,name=accepted_token,json=acceptedToken,proto3" json:"accepted_token,omitempty"`
-	// Only in ListProblems, for an expiry that an outage of the service caused: the length of that
-	// outage, which may include up to 10 s before it in which the service was idle (A6).
-	Outage        *durationpb.Duration `protobuf:"bytes,14,opt,name=outage,proto3" json:"outage,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Only in ListProblems and the history, for an expiry that an outage of the service caused: the
+	// length of that outage, which may include up to 10 s before it in which the service was idle (A6).
+	Outage *durationpb.Duration `protobuf:"bytes,14,opt,name=outage,proto3" json:"outage,omitempty"`
+	// The number of the command that caused the event. Commands count from 1, alike on all members.
+	// For a gap, it is the last command before it.
+	Command uint64 `protobuf:"varint,15,opt,name=command,proto3" json:"command,omitempty"`
+	// The event repeats the start of a lease, request or minimum hold from before its file.
+	Repeated bool `protobuf:"varint,16,opt,name=repeated,proto3" json:"repeated,omitempty"`
+	// When the lease, wait, outage or gap that ends here began. A gap may have no known start.
+	Since *timestamppb.Timestamp `protobuf:"bytes,17,opt,name=since,proto3" json:"since,omitempty"`
+	// The lease's own deadline, if it has one, or the end of a minimum hold.
+	Until *timestamppb.Timestamp `protobuf:"bytes,18,opt,name=until,proto3" json:"until,omitempty"`
+	// The lease has been revoked.
+	Revoked bool `protobuf:"varint,19,opt,name=revoked,proto3" json:"revoked,omitempty"`
+	// For an expiry.
+	Silence *Silence `protobuf:"bytes,20,opt,name=silence,proto3" json:"silence,omitempty"`
+	// For the outcome of a request: the name of its field in Request, such as "keep_alive".
+	Request string `protobuf:"bytes,21,opt,name=request,proto3" json:"request,omitempty"`
+	// For EVENT_TYPE_REJECTED: the reason and the message.
+	Error *Error `protobuf:"bytes,22,opt,name=error,proto3" json:"error,omitempty"`
+	// For a refusal: the session and token of the minimum hold (with until) or of the oldest lease
+	// (with since), and the numbers of holders and waiters.
+	Blocker     *Event `protobuf:"bytes,23,opt,name=blocker,proto3" json:"blocker,omitempty"`
+	HolderCount uint32 `protobuf:"varint,24,opt,name=holder_count,json=holderCount,proto3" json:"holder_count,omitempty"`
+	WaiterCount uint32 `protobuf:"varint,25,opt,name=waiter_count,json=waiterCount,proto3" json:"waiter_count,omitempty"`
+	// For a deadlock: the session and lock of the acquire that closed it, the number of deadlocked
+	// sessions, and the youngest 100 of them, with no metadata but their hosts.
+	ClosedBy   *Event         `protobuf:"bytes,26,opt,name=closed_by,json=closedBy,proto3" json:"closed_by,omitempty"`
+	CycleSize  uint32         `protobuf:"varint,27,opt,name=cycle_size,json=cycleSize,proto3" json:"cycle_size,omitempty"`
+	Deadlocked []*SessionInfo `protobuf:"bytes,28,rep,name=deadlocked,proto3" json:"deadlocked,omitempty"`
+	// The size of the semaphore, according to the lease or request (N11).
+	Limit uint32 `protobuf:"varint,29,opt,name=limit,proto3" json:"limit,omitempty"`
+	// For a gap: the number of commands in it, if that is known.
+	MissingCommands uint64 `protobuf:"varint,30,opt,name=missing_commands,json=missingCommands,proto3" json:"missing_commands,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Event) Reset() {
@@ -1296,6 +1356,206 @@ func (x *Event) GetOutage() *durationpb.Duration {
 	return nil
 }
 
+func (x *Event) GetCommand() uint64 {
+	if x != nil {
+		return x.Command
+	}
+	return 0
+}
+
+func (x *Event) GetRepeated() bool {
+	if x != nil {
+		return x.Repeated
+	}
+	return false
+}
+
+func (x *Event) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *Event) GetUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Until
+	}
+	return nil
+}
+
+func (x *Event) GetRevoked() bool {
+	if x != nil {
+		return x.Revoked
+	}
+	return false
+}
+
+func (x *Event) GetSilence() *Silence {
+	if x != nil {
+		return x.Silence
+	}
+	return nil
+}
+
+func (x *Event) GetRequest() string {
+	if x != nil {
+		return x.Request
+	}
+	return ""
+}
+
+func (x *Event) GetError() *Error {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
+func (x *Event) GetBlocker() *Event {
+	if x != nil {
+		return x.Blocker
+	}
+	return nil
+}
+
+func (x *Event) GetHolderCount() uint32 {
+	if x != nil {
+		return x.HolderCount
+	}
+	return 0
+}
+
+func (x *Event) GetWaiterCount() uint32 {
+	if x != nil {
+		return x.WaiterCount
+	}
+	return 0
+}
+
+func (x *Event) GetClosedBy() *Event {
+	if x != nil {
+		return x.ClosedBy
+	}
+	return nil
+}
+
+func (x *Event) GetCycleSize() uint32 {
+	if x != nil {
+		return x.CycleSize
+	}
+	return 0
+}
+
+func (x *Event) GetDeadlocked() []*SessionInfo {
+	if x != nil {
+		return x.Deadlocked
+	}
+	return nil
+}
+
+func (x *Event) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *Event) GetMissingCommands() uint64 {
+	if x != nil {
+		return x.MissingCommands
+	}
+	return 0
+}
+
+// Silence is the gap in a session's keepalives that preceded the expiry of one of its leases.
+type Silence struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	SessionTtl    *durationpb.Duration   `protobuf:"bytes,1,opt,name=session_ttl,json=sessionTtl,proto3" json:"session_ttl,omitempty"`
+	LastKeepalive *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=last_keepalive,json=lastKeepalive,proto3" json:"last_keepalive,omitempty"`
+	Length        *durationpb.Duration   `protobuf:"bytes,3,opt,name=length,proto3" json:"length,omitempty"`
+	// The client reported the expiry before the service noticed it (N7).
+	GaveUp bool `protobuf:"varint,4,opt,name=gave_up,json=gaveUp,proto3" json:"gave_up,omitempty"`
+	// The changes of leader and the stalls around it, whether or not they caused the expiry.
+	Outages []*Event `protobuf:"bytes,5,rep,name=outages,proto3" json:"outages,omitempty"`
+	// From the grant to the lease's own deadline, if it has one.
+	LeaseTtl      *durationpb.Duration `protobuf:"bytes,6,opt,name=lease_ttl,json=leaseTtl,proto3" json:"lease_ttl,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Silence) Reset() {
+	*x = Silence{}
+	mi := &file_lkactor_v1_types_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Silence) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Silence) ProtoMessage() {}
+
+func (x *Silence) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_types_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Silence.ProtoReflect.Descriptor instead.
+func (*Silence) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *Silence) GetSessionTtl() *durationpb.Duration {
+	if x != nil {
+		return x.SessionTtl
+	}
+	return nil
+}
+
+func (x *Silence) GetLastKeepalive() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastKeepalive
+	}
+	return nil
+}
+
+func (x *Silence) GetLength() *durationpb.Duration {
+	if x != nil {
+		return x.Length
+	}
+	return nil
+}
+
+func (x *Silence) GetGaveUp() bool {
+	if x != nil {
+		return x.GaveUp
+	}
+	return false
+}
+
+func (x *Silence) GetOutages() []*Event {
+	if x != nil {
+		return x.Outages
+	}
+	return nil
+}
+
+func (x *Silence) GetLeaseTtl() *durationpb.Duration {
+	if x != nil {
+		return x.LeaseTtl
+	}
+	return nil
+}
+
 // Error describes a failed request. It is the detail of an RPC error, or the result of one
 // request in a Batch.
 type Error struct {
@@ -1318,7 +1578,7 @@ type Error struct {
 
 func (x *Error) Reset() {
 	*x = Error{}
-	mi := &file_lkactor_v1_types_proto_msgTypes[10]
+	mi := &file_lkactor_v1_types_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1330,7 +1590,7 @@ func (x *Error) String() string {
 func (*Error) ProtoMessage() {}
 
 func (x *Error) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_types_proto_msgTypes[10]
+	mi := &file_lkactor_v1_types_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1343,7 +1603,7 @@ func (x *Error) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Error.ProtoReflect.Descriptor instead.
 func (*Error) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{10}
+	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Error) GetReason() Reason {
@@ -1458,7 +1718,7 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\x04lock\x18\x02 \x01(\tR\x04lock\x121\n" +
 	"\ablocker\x18\x03 \x01(\v2\x17.lkactor.v1.SessionInfoR\ablocker\x12\x14\n" +
 	"\x05token\x18\x04 \x01(\x03R\x05token\x12#\n" +
-	"\rstuck_holders\x18\x05 \x01(\rR\fstuckHolders\"\xf8\x03\n" +
+	"\rstuck_holders\x18\x05 \x01(\rR\fstuckHolders\"\xda\b\n" +
 	"\x05Event\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12)\n" +
 	"\x04type\x18\x02 \x01(\x0e2\x15.lkactor.v1.EventTypeR\x04type\x12.\n" +
@@ -1474,8 +1734,35 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\x05cycle\x18\v \x03(\v2\x14.lkactor.v1.WaitEdgeR\x05cycle\x12\x10\n" +
 	"\x03key\x18\f \x01(\tR\x03key\x12%\n" +
 	"\x0eaccepted_token\x18\r \x01(\x03R\racceptedToken\x121\n" +
-	"\x06outage\x18\x0e \x01(\v2\x19.google.protobuf.DurationR\x06outageB\a\n" +
-	"\x05_slot\"\xd5\x01\n" +
+	"\x06outage\x18\x0e \x01(\v2\x19.google.protobuf.DurationR\x06outage\x12\x18\n" +
+	"\acommand\x18\x0f \x01(\x04R\acommand\x12\x1a\n" +
+	"\brepeated\x18\x10 \x01(\bR\brepeated\x120\n" +
+	"\x05since\x18\x11 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
+	"\x05until\x18\x12 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x18\n" +
+	"\arevoked\x18\x13 \x01(\bR\arevoked\x12-\n" +
+	"\asilence\x18\x14 \x01(\v2\x13.lkactor.v1.SilenceR\asilence\x12\x18\n" +
+	"\arequest\x18\x15 \x01(\tR\arequest\x12'\n" +
+	"\x05error\x18\x16 \x01(\v2\x11.lkactor.v1.ErrorR\x05error\x12+\n" +
+	"\ablocker\x18\x17 \x01(\v2\x11.lkactor.v1.EventR\ablocker\x12!\n" +
+	"\fholder_count\x18\x18 \x01(\rR\vholderCount\x12!\n" +
+	"\fwaiter_count\x18\x19 \x01(\rR\vwaiterCount\x12.\n" +
+	"\tclosed_by\x18\x1a \x01(\v2\x11.lkactor.v1.EventR\bclosedBy\x12\x1d\n" +
+	"\n" +
+	"cycle_size\x18\x1b \x01(\rR\tcycleSize\x127\n" +
+	"\n" +
+	"deadlocked\x18\x1c \x03(\v2\x17.lkactor.v1.SessionInfoR\n" +
+	"deadlocked\x12\x14\n" +
+	"\x05limit\x18\x1d \x01(\rR\x05limit\x12)\n" +
+	"\x10missing_commands\x18\x1e \x01(\x04R\x0fmissingCommandsB\a\n" +
+	"\x05_slot\"\xb9\x02\n" +
+	"\aSilence\x12:\n" +
+	"\vsession_ttl\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\n" +
+	"sessionTtl\x12A\n" +
+	"\x0elast_keepalive\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\rlastKeepalive\x121\n" +
+	"\x06length\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x06length\x12\x17\n" +
+	"\agave_up\x18\x04 \x01(\bR\x06gaveUp\x12+\n" +
+	"\aoutages\x18\x05 \x03(\v2\x11.lkactor.v1.EventR\aoutages\x126\n" +
+	"\tlease_ttl\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\bleaseTtl\"\xd5\x01\n" +
 	"\x05Error\x12*\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x12.lkactor.v1.ReasonR\x06reason\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x14\n" +
@@ -1496,7 +1783,7 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\x1bACQUIRE_STATUS_ALREADY_HELD\x10\x04\x12\x1b\n" +
 	"\x17ACQUIRE_STATUS_DEADLOCK\x10\x05\x12\x1b\n" +
 	"\x17ACQUIRE_STATUS_CANCELED\x10\x06\x12\x18\n" +
-	"\x14ACQUIRE_STATUS_ENDED\x10\a*\xf1\x02\n" +
+	"\x14ACQUIRE_STATUS_ENDED\x10\a*\xa5\x04\n" +
 	"\tEventType\x12\x1a\n" +
 	"\x16EVENT_TYPE_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11EVENT_TYPE_QUEUED\x10\x01\x12\x16\n" +
@@ -1511,7 +1798,14 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\x19EVENT_TYPE_WRITE_REJECTED\x10\n" +
 	"\x12\x1d\n" +
 	"\x19EVENT_TYPE_SESSION_OPENED\x10\v\x12\x1c\n" +
-	"\x18EVENT_TYPE_SESSION_ENDED\x10\f*\xbc\x01\n" +
+	"\x18EVENT_TYPE_SESSION_ENDED\x10\f\x12\x1d\n" +
+	"\x19EVENT_TYPE_WRITE_ACCEPTED\x10\r\x12\x16\n" +
+	"\x12EVENT_TYPE_REFUSED\x10\x0e\x12\x17\n" +
+	"\x13EVENT_TYPE_REJECTED\x10\x0f\x12\x1d\n" +
+	"\x19EVENT_TYPE_LEADER_CHANGED\x10\x10\x12\x16\n" +
+	"\x12EVENT_TYPE_STALLED\x10\x11\x12\x17\n" +
+	"\x13EVENT_TYPE_PROGRESS\x10\x12\x12\x12\n" +
+	"\x0eEVENT_TYPE_GAP\x10\x13*\xbc\x01\n" +
 	"\x05Cause\x12\x15\n" +
 	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rCAUSE_EXPIRED\x10\x01\x12\x12\n" +
@@ -1551,7 +1845,7 @@ func file_lkactor_v1_types_proto_rawDescGZIP() []byte {
 }
 
 var file_lkactor_v1_types_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_lkactor_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_lkactor_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_lkactor_v1_types_proto_goTypes = []any{
 	(Mode)(0),                     // 0: lkactor.v1.Mode
 	(AcquireStatus)(0),            // 1: lkactor.v1.AcquireStatus
@@ -1568,50 +1862,63 @@ var file_lkactor_v1_types_proto_goTypes = []any{
 	(*Interval)(nil),              // 12: lkactor.v1.Interval
 	(*WaitEdge)(nil),              // 13: lkactor.v1.WaitEdge
 	(*Event)(nil),                 // 14: lkactor.v1.Event
-	(*Error)(nil),                 // 15: lkactor.v1.Error
-	nil,                           // 16: lkactor.v1.SessionInfo.MetadataEntry
-	(*durationpb.Duration)(nil),   // 17: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 18: google.protobuf.Timestamp
+	(*Silence)(nil),               // 15: lkactor.v1.Silence
+	(*Error)(nil),                 // 16: lkactor.v1.Error
+	nil,                           // 17: lkactor.v1.SessionInfo.MetadataEntry
+	(*durationpb.Duration)(nil),   // 18: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 19: google.protobuf.Timestamp
 }
 var file_lkactor_v1_types_proto_depIdxs = []int32{
-	17, // 0: lkactor.v1.Lease.remaining:type_name -> google.protobuf.Duration
+	18, // 0: lkactor.v1.Lease.remaining:type_name -> google.protobuf.Duration
 	0,  // 1: lkactor.v1.Lease.mode:type_name -> lkactor.v1.Mode
-	16, // 2: lkactor.v1.SessionInfo.metadata:type_name -> lkactor.v1.SessionInfo.MetadataEntry
+	17, // 2: lkactor.v1.SessionInfo.metadata:type_name -> lkactor.v1.SessionInfo.MetadataEntry
 	6,  // 3: lkactor.v1.Session.info:type_name -> lkactor.v1.SessionInfo
-	17, // 4: lkactor.v1.Session.ttl:type_name -> google.protobuf.Duration
-	17, // 5: lkactor.v1.Session.remaining:type_name -> google.protobuf.Duration
+	18, // 4: lkactor.v1.Session.ttl:type_name -> google.protobuf.Duration
+	18, // 5: lkactor.v1.Session.remaining:type_name -> google.protobuf.Duration
 	5,  // 6: lkactor.v1.Session.leases:type_name -> lkactor.v1.Lease
 	6,  // 7: lkactor.v1.Holder.session:type_name -> lkactor.v1.SessionInfo
 	5,  // 8: lkactor.v1.Holder.lease:type_name -> lkactor.v1.Lease
-	17, // 9: lkactor.v1.Holder.held_for:type_name -> google.protobuf.Duration
+	18, // 9: lkactor.v1.Holder.held_for:type_name -> google.protobuf.Duration
 	6,  // 10: lkactor.v1.Waiter.session:type_name -> lkactor.v1.SessionInfo
 	0,  // 11: lkactor.v1.Waiter.mode:type_name -> lkactor.v1.Mode
-	17, // 12: lkactor.v1.Waiter.waited_for:type_name -> google.protobuf.Duration
-	17, // 13: lkactor.v1.MinHold.remaining:type_name -> google.protobuf.Duration
+	18, // 12: lkactor.v1.Waiter.waited_for:type_name -> google.protobuf.Duration
+	18, // 13: lkactor.v1.MinHold.remaining:type_name -> google.protobuf.Duration
 	6,  // 14: lkactor.v1.MinHold.session:type_name -> lkactor.v1.SessionInfo
 	8,  // 15: lkactor.v1.Lock.holders:type_name -> lkactor.v1.Holder
 	9,  // 16: lkactor.v1.Lock.waiters:type_name -> lkactor.v1.Waiter
 	10, // 17: lkactor.v1.Lock.min_hold:type_name -> lkactor.v1.MinHold
 	6,  // 18: lkactor.v1.Interval.session:type_name -> lkactor.v1.SessionInfo
-	17, // 19: lkactor.v1.Interval.duration:type_name -> google.protobuf.Duration
-	17, // 20: lkactor.v1.Interval.ended_ago:type_name -> google.protobuf.Duration
+	18, // 19: lkactor.v1.Interval.duration:type_name -> google.protobuf.Duration
+	18, // 20: lkactor.v1.Interval.ended_ago:type_name -> google.protobuf.Duration
 	3,  // 21: lkactor.v1.Interval.cause:type_name -> lkactor.v1.Cause
 	6,  // 22: lkactor.v1.WaitEdge.waiter:type_name -> lkactor.v1.SessionInfo
 	6,  // 23: lkactor.v1.WaitEdge.blocker:type_name -> lkactor.v1.SessionInfo
 	2,  // 24: lkactor.v1.Event.type:type_name -> lkactor.v1.EventType
-	18, // 25: lkactor.v1.Event.time:type_name -> google.protobuf.Timestamp
+	19, // 25: lkactor.v1.Event.time:type_name -> google.protobuf.Timestamp
 	6,  // 26: lkactor.v1.Event.session:type_name -> lkactor.v1.SessionInfo
 	0,  // 27: lkactor.v1.Event.mode:type_name -> lkactor.v1.Mode
 	3,  // 28: lkactor.v1.Event.cause:type_name -> lkactor.v1.Cause
 	13, // 29: lkactor.v1.Event.cycle:type_name -> lkactor.v1.WaitEdge
-	17, // 30: lkactor.v1.Event.outage:type_name -> google.protobuf.Duration
-	4,  // 31: lkactor.v1.Error.reason:type_name -> lkactor.v1.Reason
-	17, // 32: lkactor.v1.Error.retry_after:type_name -> google.protobuf.Duration
-	33, // [33:33] is the sub-list for method output_type
-	33, // [33:33] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	18, // 30: lkactor.v1.Event.outage:type_name -> google.protobuf.Duration
+	19, // 31: lkactor.v1.Event.since:type_name -> google.protobuf.Timestamp
+	19, // 32: lkactor.v1.Event.until:type_name -> google.protobuf.Timestamp
+	15, // 33: lkactor.v1.Event.silence:type_name -> lkactor.v1.Silence
+	16, // 34: lkactor.v1.Event.error:type_name -> lkactor.v1.Error
+	14, // 35: lkactor.v1.Event.blocker:type_name -> lkactor.v1.Event
+	14, // 36: lkactor.v1.Event.closed_by:type_name -> lkactor.v1.Event
+	6,  // 37: lkactor.v1.Event.deadlocked:type_name -> lkactor.v1.SessionInfo
+	18, // 38: lkactor.v1.Silence.session_ttl:type_name -> google.protobuf.Duration
+	19, // 39: lkactor.v1.Silence.last_keepalive:type_name -> google.protobuf.Timestamp
+	18, // 40: lkactor.v1.Silence.length:type_name -> google.protobuf.Duration
+	14, // 41: lkactor.v1.Silence.outages:type_name -> lkactor.v1.Event
+	18, // 42: lkactor.v1.Silence.lease_ttl:type_name -> google.protobuf.Duration
+	4,  // 43: lkactor.v1.Error.reason:type_name -> lkactor.v1.Reason
+	18, // 44: lkactor.v1.Error.retry_after:type_name -> google.protobuf.Duration
+	45, // [45:45] is the sub-list for method output_type
+	45, // [45:45] is the sub-list for method input_type
+	45, // [45:45] is the sub-list for extension type_name
+	45, // [45:45] is the sub-list for extension extendee
+	0,  // [0:45] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_types_proto_init() }
@@ -1627,7 +1934,7 @@ func file_lkactor_v1_types_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lkactor_v1_types_proto_rawDesc), len(file_lkactor_v1_types_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   12,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -40,9 +40,6 @@ const (
 	AdminServiceRevokeSessionProcedure = "/lkactor.v1.AdminService/RevokeSession"
 	// AdminServiceBackupProcedure is the fully-qualified name of the AdminService's Backup RPC.
 	AdminServiceBackupProcedure = "/lkactor.v1.AdminService/Backup"
-	// AdminServiceListHistoryProcedure is the fully-qualified name of the AdminService's ListHistory
-	// RPC.
-	AdminServiceListHistoryProcedure = "/lkactor.v1.AdminService/ListHistory"
 	// AdminServiceReadHistoryProcedure is the fully-qualified name of the AdminService's ReadHistory
 	// RPC.
 	AdminServiceReadHistoryProcedure = "/lkactor.v1.AdminService/ReadHistory"
@@ -71,10 +68,9 @@ type AdminServiceClient interface {
 	// Backup streams the leader's state in the format that "lkactor restore" reads. The backup is
 	// complete only if the stream ends without an error.
 	Backup(context.Context, *pb.BackupRequest) (*connect.ServerStreamForClient[pb.BackupResponse], error)
-	// ListHistory returns the history files of all members that respond (E3). It needs no leader.
-	ListHistory(context.Context, *pb.ListHistoryRequest) (*pb.ListHistoryResponse, error)
-	// ReadHistory streams a history file of any member, compressed with gzip. Every stored value is
-	// replaced with "(redacted)". The file is complete only if the stream ends without an error.
+	// ReadHistory streams the recorded events that match and that the user may see, oldest first (E3).
+	// Any role may call it, and it needs no leader. The result is complete only if the stream ends
+	// without an error.
 	ReadHistory(context.Context, *pb.ReadHistoryRequest) (*connect.ServerStreamForClient[pb.ReadHistoryResponse], error)
 	// GetClusterStatus returns the called member's view of the cluster. It needs no leader.
 	GetClusterStatus(context.Context, *pb.GetClusterStatusRequest) (*pb.GetClusterStatusResponse, error)
@@ -115,12 +111,6 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			httpClient,
 			baseURL+AdminServiceBackupProcedure,
 			connect.WithSchema(adminServiceMethods.ByName("Backup")),
-			connect.WithClientOptions(opts...),
-		),
-		listHistory: connect.NewClient[pb.ListHistoryRequest, pb.ListHistoryResponse](
-			httpClient,
-			baseURL+AdminServiceListHistoryProcedure,
-			connect.WithSchema(adminServiceMethods.ByName("ListHistory")),
 			connect.WithClientOptions(opts...),
 		),
 		readHistory: connect.NewClient[pb.ReadHistoryRequest, pb.ReadHistoryResponse](
@@ -167,7 +157,6 @@ type adminServiceClient struct {
 	revoke           *connect.Client[pb.RevokeRequest, pb.RevokeResponse]
 	revokeSession    *connect.Client[pb.RevokeSessionRequest, pb.RevokeSessionResponse]
 	backup           *connect.Client[pb.BackupRequest, pb.BackupResponse]
-	listHistory      *connect.Client[pb.ListHistoryRequest, pb.ListHistoryResponse]
 	readHistory      *connect.Client[pb.ReadHistoryRequest, pb.ReadHistoryResponse]
 	getClusterStatus *connect.Client[pb.GetClusterStatusRequest, pb.GetClusterStatusResponse]
 	addMember        *connect.Client[pb.AddMemberRequest, pb.AddMemberResponse]
@@ -197,15 +186,6 @@ func (c *adminServiceClient) RevokeSession(ctx context.Context, req *pb.RevokeSe
 // Backup calls lkactor.v1.AdminService.Backup.
 func (c *adminServiceClient) Backup(ctx context.Context, req *pb.BackupRequest) (*connect.ServerStreamForClient[pb.BackupResponse], error) {
 	return c.backup.CallServerStream(ctx, connect.NewRequest(req))
-}
-
-// ListHistory calls lkactor.v1.AdminService.ListHistory.
-func (c *adminServiceClient) ListHistory(ctx context.Context, req *pb.ListHistoryRequest) (*pb.ListHistoryResponse, error) {
-	response, err := c.listHistory.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
-	}
-	return nil, err
 }
 
 // ReadHistory calls lkactor.v1.AdminService.ReadHistory.
@@ -267,10 +247,9 @@ type AdminServiceHandler interface {
 	// Backup streams the leader's state in the format that "lkactor restore" reads. The backup is
 	// complete only if the stream ends without an error.
 	Backup(context.Context, *pb.BackupRequest, *connect.ServerStream[pb.BackupResponse]) error
-	// ListHistory returns the history files of all members that respond (E3). It needs no leader.
-	ListHistory(context.Context, *pb.ListHistoryRequest) (*pb.ListHistoryResponse, error)
-	// ReadHistory streams a history file of any member, compressed with gzip. Every stored value is
-	// replaced with "(redacted)". The file is complete only if the stream ends without an error.
+	// ReadHistory streams the recorded events that match and that the user may see, oldest first (E3).
+	// Any role may call it, and it needs no leader. The result is complete only if the stream ends
+	// without an error.
 	ReadHistory(context.Context, *pb.ReadHistoryRequest, *connect.ServerStream[pb.ReadHistoryResponse]) error
 	// GetClusterStatus returns the called member's view of the cluster. It needs no leader.
 	GetClusterStatus(context.Context, *pb.GetClusterStatusRequest) (*pb.GetClusterStatusResponse, error)
@@ -307,12 +286,6 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		AdminServiceBackupProcedure,
 		svc.Backup,
 		connect.WithSchema(adminServiceMethods.ByName("Backup")),
-		connect.WithHandlerOptions(opts...),
-	)
-	adminServiceListHistoryHandler := connect.NewUnaryHandlerSimple(
-		AdminServiceListHistoryProcedure,
-		svc.ListHistory,
-		connect.WithSchema(adminServiceMethods.ByName("ListHistory")),
 		connect.WithHandlerOptions(opts...),
 	)
 	adminServiceReadHistoryHandler := connect.NewServerStreamHandlerSimple(
@@ -359,8 +332,6 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceRevokeSessionHandler.ServeHTTP(w, r)
 		case AdminServiceBackupProcedure:
 			adminServiceBackupHandler.ServeHTTP(w, r)
-		case AdminServiceListHistoryProcedure:
-			adminServiceListHistoryHandler.ServeHTTP(w, r)
 		case AdminServiceReadHistoryProcedure:
 			adminServiceReadHistoryHandler.ServeHTTP(w, r)
 		case AdminServiceGetClusterStatusProcedure:
@@ -392,10 +363,6 @@ func (UnimplementedAdminServiceHandler) RevokeSession(context.Context, *pb.Revok
 
 func (UnimplementedAdminServiceHandler) Backup(context.Context, *pb.BackupRequest, *connect.ServerStream[pb.BackupResponse]) error {
 	return connect.NewError(connect.CodeUnimplemented, errors.New("lkactor.v1.AdminService.Backup is not implemented"))
-}
-
-func (UnimplementedAdminServiceHandler) ListHistory(context.Context, *pb.ListHistoryRequest) (*pb.ListHistoryResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("lkactor.v1.AdminService.ListHistory is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) ReadHistory(context.Context, *pb.ReadHistoryRequest, *connect.ServerStream[pb.ReadHistoryResponse]) error {

@@ -3,28 +3,34 @@ package incident
 import (
 	"fmt"
 	"io"
+	"time"
 
-	"github.com/dustin/go-humanize"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
 )
 
-// A progress shows on a terminal which file of a history is being read.
+// progressDelay is how long a search runs before it shows its progress.
+const progressDelay = time.Second
+
+// A progress shows on a terminal how far a search of a history has come.
 type progress struct {
 	terminal io.Writer
-	file     string // empty until show is called
+	next     time.Time // when it may be shown or updated
 	visible  bool
 }
 
-func (p *progress) show(file, files int) {
-	p.file = fmt.Sprintf("reading file %d of %d", file, files)
-	fmt.Fprint(p.terminal, "\r\x1b[K", p.file)
-	p.visible = true
-}
+// isDue reports whether it is time to call show.
+func (p *progress) isDue() bool { return !time.Now().Before(p.next) }
 
-// showDownload adds the bytes that have been received of the current file, if show has named one.
-func (p *progress) showDownload(bytes int) {
-	if p.visible {
-		fmt.Fprintf(p.terminal, "\r\x1b[K%s, %s received", p.file, humanize.IBytes(uint64(bytes)))
+// show shows a position within a period. The period's ends may be unset.
+func (p *progress) show(position, from, to trace.Time) {
+	text := "searching the history, at " + position.Wall.Format(time.DateTime)
+	if from.Valid && to.Valid && to.Wall.After(from.Wall) {
+		share := float64(position.Wall.Sub(from.Wall)) / float64(to.Wall.Sub(from.Wall))
+		text += fmt.Sprintf(" (%.0f%%)", 100*min(max(share, 0), 1))
 	}
+	fmt.Fprint(p.terminal, "\r\x1b[K", text)
+	p.visible = true
+	p.next = time.Now().Add(progressDelay / 4)
 }
 
 func (p *progress) clear() {

@@ -94,11 +94,12 @@ func (f *explainFlags) nothingHeld() string {
 // writeEvents prints the state at --from, the matching events, the lost leases and a summary.
 func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writer) error {
 	var (
-		state   trace.State
-		summary trace.Summary
-		losses  []*trace.Loss
-		lost    int
+		state  trace.State
+		losses []*trace.Loss
+		lost   int
 	)
+	// A search for problems alone leaves the other events out.
+	summary := trace.Summary{Partial: f.problems && log.IsHistory() && f.lock == "" && f.client == ""}
 	waits := trace.Waits{From: f.from}
 	needsState := f.from.Valid && !f.problems
 	printedState := false
@@ -165,14 +166,15 @@ func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writ
 	}
 	ranking := waits.Ranking(end)
 	unchanged := f.qualify(log, "Nothing changed", " in this period")
+	isEmpty := summary.Events == 0 && !summary.Partial
 	switch {
-	case summary.Events == 0 && ranking != "" && !f.json:
+	case isEmpty && ranking != "" && !f.json:
 		_, err = fmt.Fprint(w, unchanged, ranking)
 		return err
-	case summary.Events == 0 && printedState && !f.json:
+	case isEmpty && printedState && !f.json:
 		_, err = fmt.Fprint(w, unchanged)
 		return err
-	case summary.Events == 0 && !printedState:
+	case isEmpty && !printedState:
 		cli.PrintLine(cmd.ErrOrStderr(), "lkactor: no event matches")
 		return nil
 	case f.json:
@@ -191,7 +193,11 @@ func (f *explainFlags) printConclusion(
 ) error {
 	text := ""
 	if f.problems && !summary.HasProblems() {
-		text = f.qualify(log, "No problems found", "")
+		finding := "No problems found"
+		if summary.HasOutages() {
+			finding = "No other problems found"
+		}
+		text = f.qualify(log, finding, "")
 	}
 	for _, loss := range losses {
 		text += "\n" + loss.String() + "\n"
@@ -221,7 +227,7 @@ func (f *explainFlags) precedesWindow(e *trace.Event) bool {
 }
 
 func (f *explainFlags) printEvent(w io.Writer, e *trace.Event) error {
-	if f.problems && !e.IsProblem() && e.Kind != trace.Gap {
+	if f.problems && !e.IsProblem() && !e.IsOutage() && e.Kind != trace.Gap {
 		return nil
 	}
 	if f.json {

@@ -59,7 +59,7 @@ func (s *serveFlags) addFlags(f *pflag.FlagSet) {
 		"`TIME` without a heartbeat after which members\nelect a new leader")
 	s.skip.addFlag(f)
 
-	f.BoolVar(&s.history, "history", true, "record requests in DIR/history")
+	f.BoolVar(&s.history, "history", true, "record events in DIR/history")
 	s.historyFileSize = durable.DefaultHistoryFileBytes
 	s.historyMaxSize = durable.DefaultHistoryMaxBytes
 	f.Var(&s.historyFileSize, "history-file-size", "`SIZE` of one history file")

@@ -72,8 +72,10 @@ func (p *Plain) end(r *lease.Result) {
 	e.Client = p.op.Client
 	e.Token = p.op.Token
 	switch {
+	case r.Outcome == lease.Written && p.op.Value == "":
+		p.wrote(e, "deleted "+escape.Quoted(p.op.Key))
 	case r.Outcome == lease.Written:
-		p.wrote(e, p.op.Key, p.op.Value)
+		p.wrote(e, fmt.Sprintf("set %s to %s", escape.Quoted(p.op.Key), escape.Quoted(p.op.Value)))
 	case r.Outcome == lease.Failed && r.Code == lease.StaleToken:
 		p.staleWrite(e, p.op.Key, 0)
 	case r.Outcome == lease.Failed:

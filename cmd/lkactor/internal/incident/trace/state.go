@@ -52,7 +52,7 @@ func (s *State) Add(e *Event) {
 	switch e.Kind {
 	case Queued, Granted, MinHoldStarted:
 		s.added++
-		s.claims[key] = &Claim{Event: *e, order: s.added}
+		s.claims[key] = &Claim{Event: *e, Revoked: e.revoked, order: s.added}
 	case Released, Expired, Withdrawn, MinHoldEnded:
 		delete(s.claims, key)
 	case Renewed, Revoked:

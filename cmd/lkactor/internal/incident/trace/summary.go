@@ -10,6 +10,9 @@ import (
 
 // A Summary counts events. The zero value is ready to use.
 type Summary struct {
+	// Partial is set if the events are only the problems and what explains them.
+	Partial bool
+
 	Events int
 	First  Time
 	Last   Time
@@ -18,7 +21,7 @@ type Summary struct {
 	clients  map[string]bool
 	counts   map[Kind]int
 	problems []*Event // the first of each kind
-	deadlock *Event   // the request that closed the latest deadlock
+	deadlock Position // of the acquire that closed the latest deadlock
 }
 
 // Add counts e.
@@ -45,10 +48,10 @@ func (s *Summary) Add(e *Event) {
 	s.Events++
 	if e.Kind == Deadlock {
 		// Each victim has its own event, but all victims of one acquire count as one deadlock.
-		if e.request == s.deadlock {
+		if e.Position == s.deadlock {
 			return
 		}
-		s.deadlock = e.request
+		s.deadlock = e.Position
 	}
 	if e.Operation > 0 { // a snapshot repeats earlier grants
 		s.counts[e.Kind]++
@@ -58,6 +61,9 @@ func (s *Summary) Add(e *Event) {
 // HasProblems reports whether any event was a problem.
 func (s *Summary) HasProblems() bool { return len(s.problems) > 0 }
 
+// HasOutages reports whether any event was a change of leader or a stall.
+func (s *Summary) HasOutages() bool { return s.counts[LeaderChanged]+s.counts[Stalled] > 0 }
+
 // Scope returns a line such as "13 events, 3 clients, 1 lock, from 0 to 56".
 func (s *Summary) Scope() string {
 	return fmt.Sprintf("%s, %s, %s, from %s to %s", english.Plural(s.Events, "event", ""),
@@ -66,14 +72,15 @@ func (s *Summary) Scope() string {
 
 // String returns the scope, the totals and the first problem of each kind, on separate lines.
 func (s *Summary) String() string {
-	totals := []string{
-		english.Plural(s.counts[Granted], "grant", ""),
-		english.Plural(s.counts[Expired], "expiry", "expiries"),
-		english.Plural(s.counts[Failed], "rejected request", ""),
-		english.Plural(s.counts[StaleWrite], "stale write", ""),
-		english.Plural(s.counts[Deadlock], "deadlock", ""),
+	grants := english.Plural(s.counts[Granted], "grant", "")
+	expiries := english.Plural(s.counts[Expired], "expiry", "expiries")
+	rejections := english.Plural(s.counts[Failed], "rejected request", "")
+	staleWrites := english.Plural(s.counts[StaleWrite], "stale write", "")
+	deadlocks := english.Plural(s.counts[Deadlock], "deadlock", "")
+	lines := []string{s.Scope(), strings.Join([]string{grants, expiries, rejections, staleWrites, deadlocks}, ", ")}
+	if s.Partial {
+		lines = []string{strings.Join([]string{expiries, staleWrites, deadlocks}, ", ")}
 	}
-	lines := []string{s.Scope(), strings.Join(totals, ", ")}
 	for _, e := range s.problems {
 		lines = append(lines, fmt.Sprintf("First %s: %s at %s", e.problem(), e.Position, e.At))
 	}

@@ -1,0 +1,49 @@
+package server
+
+import (
+	"context"
+	"maps"
+
+	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/request"
+)
+
+func (s *Server) readHistory(ctx context.Context, req *pb.ReadHistoryRequest, send sendFunc) error {
+	x := exchangeOf(ctx)
+	if err := checkHistoryRequest(req, x.User); err != nil {
+		return err
+	}
+	if s.config.Journal == nil {
+		return errNoJournal()
+	}
+	end, rejection := x.startHistoryCall()
+	if rejection != nil {
+		return rejection
+	}
+	defer end()
+
+	user := x.User
+	err := s.config.Journal.ReadHistory(ctx, req, user, func(page *pb.ReadHistoryResponse) error {
+		if err := x.extend(); err != nil {
+			return err
+		}
+		if x.User.Name != user.Name || !maps.Equal(x.User.Roles, user.Roles) {
+			return pb.Errorf(pb.Reason_REASON_PERMISSION_DENIED, "the user's roles have changed; repeat the call")
+		}
+		return send(page, false)
+	})
+	return journalError(err)
+}
+
+func checkHistoryRequest(req *pb.ReadHistoryRequest, user *access.User) *pb.Error {
+	switch {
+	case req.From != nil && !req.From.IsValid():
+		return request.Invalid("from", "must be a valid time")
+	case req.To != nil && !req.To.IsValid():
+		return request.Invalid("to", "must be a valid time")
+	case req.Lock != "":
+		return user.Require(access.RoleViewer, req.Lock)
+	}
+	return user.RequireAny(access.RoleViewer)
+}

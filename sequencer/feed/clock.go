@@ -1,0 +1,116 @@
+package feed
+
+import (
+	"cmp"
+	"io"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// precision is that of the times in the history. More digits would only take space.
+const precision = time.Microsecond
+
+// A Clock converts the engine's instants to wall-clock times, as of one command. It allows for the
+// recent outages, during which the engine's clock stood still (E5). It is safe for concurrent use.
+type Clock struct {
+	applied uint64
+	now     lease.Instant
+	epoch   *time.Time
+	witness Witness // only its outages, which are never modified
+}
+
+// Clock returns the clock as of the latest command of m.
+func (f *Feed) Clock(m *machine.Machine) Clock {
+	return Clock{m.Stats().Applied, m.Now(), m.Epoch(), Witness{outages: f.witness.outages}}
+}
+
+// wall returns nil for lease.Never, and until a leader has logged the wall-clock time (E2).
+func (c Clock) wall(at lease.Instant) *timestamppb.Timestamp {
+	if c.epoch == nil || at == lease.Never {
+		return nil
+	}
+	sinceEpoch := time.Duration(c.now) - c.witness.length(span{at, c.now})
+	return timestamppb.New(c.epoch.Add(sinceEpoch).Truncate(precision))
+}
+
+// Mark returns the event that says that the history is complete up to the clock's command. It has no
+// time before the first command.
+func (c Clock) Mark() *pb.Event {
+	return &pb.Event{Type: pb.EventType_EVENT_TYPE_PROGRESS, Command: c.applied, Time: c.wall(c.now)}
+}
+
+// Repeat returns the events that began the leases, requests and minimum holds of a snapshot, oldest
+// first. The snapshot must be of the clock's command. Repeat does not close it.
+func (c Clock) Repeat(s machine.Snapshot) ([]*pb.Event, error) {
+	sessions, locks, err := readClaims(s)
+	if err != nil {
+		return nil, err
+	}
+	var events []*pb.Event
+	add := func(e *pb.Event, lock string, since, until int64) {
+		e.Command = c.applied
+		e.Repeated = true
+		e.Lock = lock
+		e.Time = c.wall(lease.Instant(since))
+		e.Until = c.wall(lease.Instant(until))
+		events = append(events, e)
+	}
+	for _, l := range locks {
+		for _, claim := range l.Claims {
+			add(claimEvent(claim, sessions[claim.SessionId]), l.Name, claim.Since, claim.Deadline)
+		}
+		if hold := l.MinHold; hold != nil {
+			e := &pb.Event{Type: pb.EventType_EVENT_TYPE_MIN_HOLD_STARTED, Session: hold.Session, Token: hold.Token}
+			add(e, l.Name, int64(c.now), hold.Deadline) // a snapshot does not say when it began
+		}
+	}
+	slices.SortStableFunc(events, func(a, b *pb.Event) int {
+		return cmp.Or(a.Time.AsTime().Compare(b.Time.AsTime()), cmp.Compare(a.Lock, b.Lock))
+	})
+	return events, nil
+}
+
+// readClaims returns the sessions of a snapshot by ID, and the locks that are in use.
+func readClaims(s machine.Snapshot) (sessions map[string]*pb.SessionInfo, locks []*pb.LockState, err error) {
+	sessions = make(map[string]*pb.SessionInfo)
+	for {
+		records, err := s.Next()
+		if err == io.EOF {
+			return sessions, locks, nil
+		}
+		if err != nil {
+			return nil, nil, err
+		}
+		for _, record := range records {
+			if info := record.GetSession().GetInfo(); info != nil {
+				sessions[info.Id] = info
+			}
+			if l := record.GetLock(); len(l.GetClaims()) > 0 || l.GetMinHold() != nil {
+				locks = append(locks, &pb.LockState{Name: l.Name, Claims: l.Claims, MinHold: l.MinHold})
+			}
+		}
+	}
+}
+
+func claimEvent(claim *pb.LockState_Claim, session *pb.SessionInfo) *pb.Event {
+	e := &pb.Event{
+		Type:    pb.EventType_EVENT_TYPE_GRANTED,
+		Session: session,
+		Mode:    claim.Options.Mode,
+		Limit:   claim.Options.Limit,
+		Token:   claim.Token,
+		Revoked: claim.Revoked,
+	}
+	if claim.Token == 0 {
+		e.Type = pb.EventType_EVENT_TYPE_QUEUED
+	} else if e.Limit > 0 {
+		e.Slot = &claim.Slot
+	}
+	return e
+}

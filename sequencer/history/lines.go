@@ -1,0 +1,186 @@
+package history
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"time"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// A line is a line of a file, with the fields by which a search selects it. Decoding a whole event
+// takes far longer than finding those, so most lines are never decoded.
+type line struct {
+	number int
+	text   []byte
+	head
+	event *pb.Event // nil until it is needed
+}
+
+// A head has the first fields of an event. Its slices are valid until the next line is read.
+type head struct {
+	command, revision uint64
+	kind              pb.EventType
+	cause             pb.Cause
+	time              []byte // in RFC 3339
+	hasSince          bool
+	repeated          bool
+	lock, session     []byte // the session is an ID
+}
+
+// parseHead reads the start of a line from AppendLine. It reports false for any other layout, and if
+// a name has an escape sequence. It never looks beyond the session's ID, so metadata cannot mislead it.
+func parseHead(text []byte) (h head, ok bool) {
+	rest := text
+	field := func(prefix string) []byte {
+		if len(rest) < len(prefix) || string(rest[:len(prefix)]) != prefix {
+			return nil
+		}
+		value, after, _ := bytes.Cut(rest[len(prefix):], []byte(`"`))
+		rest = after
+		return value
+	}
+	h.command = parseNumber(field(`{"command":"`))
+	h.revision = parseNumber(field(`,"revision":"`))
+	h.kind = pb.EventType(pb.EventType_value[string(field(`,"type":"`))])
+	h.cause = pb.Cause(pb.Cause_value[string(field(`,"cause":"`))])
+	h.time = field(`,"time":"`)
+	h.hasSince = field(`,"since":"`) != nil
+	rest, h.repeated = bytes.CutPrefix(rest, []byte(`,"repeated":true`))
+	h.lock = field(`,"lock":"`)
+	h.session = field(`,"session":{"id":"`)
+
+	// The other types are rare, and their fields vary.
+	hasFields := h.lock != nil && h.session != nil
+	if h.kind == pb.EventType_EVENT_TYPE_SESSION_OPENED || h.kind == pb.EventType_EVENT_TYPE_SESSION_ENDED {
+		hasFields = h.session != nil
+	} else if h.kind == pb.EventType_EVENT_TYPE_WRITE_ACCEPTED {
+		hasFields = h.lock != nil
+	}
+	hasEscape := bytes.IndexByte(text[:len(text)-len(rest)], '\\') >= 0
+	return h, hasFields && h.command > 0 && h.time != nil && !hasEscape && bytes.HasSuffix(rest, []byte("}"))
+}
+
+// parseNumber returns 0 unless digits is a number.
+func parseNumber(digits []byte) uint64 {
+	if digits == nil {
+		return 0
+	}
+	n, _ := strconv.ParseUint(string(digits), 10, 64)
+	return n
+}
+
+func headOf(e *pb.Event) head {
+	h := head{
+		command:  e.Command,
+		revision: e.Revision,
+		kind:     e.Type,
+		cause:    e.Cause,
+		hasSince: e.Since != nil,
+		repeated: e.Repeated,
+		lock:     []byte(e.Lock),
+		session:  []byte(e.Session.GetId()),
+	}
+	if e.Time != nil {
+		h.time = e.Time.AsTime().AppendFormat(nil, time.RFC3339Nano)
+	}
+	return h
+}
+
+// parseTime returns the zero time unless text is a time.
+func parseTime(text []byte) (t time.Time) {
+	_ = t.UnmarshalText(text)
+	return t
+}
+
+var (
+	errCorrupt    = errors.New("the line is corrupt")
+	errIncomplete = errors.New("the last line is incomplete")
+)
+
+// decode returns the whole event.
+func (l *line) decode() (*pb.Event, error) {
+	if l.event == nil {
+		l.event = DecodeLine(l.text)
+	}
+	if l.event == nil {
+		return nil, errCorrupt
+	}
+	return l.event, nil
+}
+
+// A lineError is a problem at a line of a file.
+type lineError struct {
+	line int
+	err  error
+}
+
+func (e lineError) Error() string { return fmt.Sprintf("%d: %v", e.line, e.err) }
+func (e lineError) Unwrap() error { return e.err }
+
+// readLines calls visit for each event of a file. It stops at the first error, and returns it as a
+// lineError. If cluster is not empty, the file must be from that cluster.
+func readLines(in io.Reader, cluster string, visit func(*line) error) (err error) {
+	number := 1
+	defer func() {
+		if err != nil {
+			err = lineError{number, err}
+		}
+	}()
+	content, err := Decompress(bufio.NewReader(in))
+	if err != nil {
+		return err
+	}
+	lines := newLineScanner(content)
+	if err := checkHeader(lines, cluster); err != nil {
+		return err
+	}
+
+	var l line
+	for number++; lines.Scan(); number++ {
+		l = line{number: number, text: lines.Bytes()}
+		var ok bool
+		if l.head, ok = parseHead(l.text); !ok {
+			e, err := l.decode()
+			if err != nil {
+				return err
+			}
+			l.head = headOf(e)
+		}
+		if err := visit(&l); err != nil {
+			return err
+		}
+	}
+	return lines.Err()
+}
+
+// newLineScanner returns a scanner that fails with errIncomplete at a line without a newline.
+func newLineScanner(in io.Reader) *bufio.Scanner {
+	lines := bufio.NewScanner(in)
+	lines.Buffer(make([]byte, 64<<10), maxLineBytes)
+	lines.Split(func(data []byte, atEOF bool) (int, []byte, error) {
+		if text, _, ok := bytes.Cut(data, []byte("\n")); ok {
+			return len(text) + 1, text, nil
+		}
+		if atEOF && len(data) > 0 {
+			return 0, nil, errIncomplete
+		}
+		return 0, nil, nil
+	})
+	return lines
+}
+
+func checkHeader(lines *bufio.Scanner, cluster string) error {
+	if !lines.Scan() && lines.Err() != nil {
+		return lines.Err()
+	}
+	found, err := ParseHeader(lines.Bytes())
+	if err == nil && cluster != "" && found != cluster {
+		return errors.New("the file is from another cluster, or from before a restore")
+	}
+	return err
+}

@@ -1,0 +1,118 @@
+package history
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+const (
+	// stepBytes is how much a search reads between pauses.
+	stepBytes = 128 << 10
+	// A response is sent once it has pageBytes of events, or after pageInterval.
+	pageBytes    = 64 << 10
+	pageInterval = time.Second
+)
+
+// A pager turns the results of a search into responses, and paces the search. After an error, it
+// sends nothing more.
+type pager struct {
+	ctx  context.Context
+	pace func(time.Duration) error // may be nil
+	send func(*pb.ReadHistoryResponse) error
+	err  error
+
+	// These go into every response.
+	first, last *timestamppb.Timestamp
+	position    *position
+	endIsLost   bool
+
+	page     *pb.ReadHistoryResponse
+	pageSize int
+	sent     time.Time // when the latest response was
+	stepSize int
+	resumed  time.Time // when the current step began
+}
+
+func newPager(ctx context.Context, pace func(time.Duration) error, send func(*pb.ReadHistoryResponse) error) *pager {
+	now := time.Now()
+	return &pager{ctx: ctx, pace: pace, send: send, page: new(pb.ReadHistoryResponse), sent: now, resumed: now}
+}
+
+// includeStart notes that the history begins at t or earlier.
+func (p *pager) includeStart(t time.Time) {
+	if !t.IsZero() && (p.first == nil || t.Before(p.first.AsTime())) {
+		p.first = timestamppb.New(t)
+	}
+}
+
+func (p *pager) warn(text string) {
+	p.page.Warnings = append(p.page.Warnings, text)
+	p.grow(len(text))
+}
+
+func (p *pager) add(e *pb.Event) {
+	p.page.Events = append(p.page.Events, e)
+	p.grow(proto.Size(e))
+}
+
+func (p *pager) grow(size int) {
+	p.pageSize += size
+	if p.pageSize >= pageBytes {
+		p.flush()
+	}
+}
+
+// count notes that the search has read some bytes. It returns an error if the search must stop.
+func (p *pager) count(size int) error {
+	p.stepSize += size
+	if p.stepSize < stepBytes {
+		return p.err
+	}
+	p.endStep()
+	if time.Since(p.sent) >= pageInterval {
+		p.flush()
+	}
+	return p.err
+}
+
+func (p *pager) endStep() {
+	if p.err == nil {
+		p.err = context.Cause(p.ctx)
+	}
+	if p.err == nil && p.pace != nil {
+		p.err = p.pace(time.Since(p.resumed))
+	}
+	p.stepSize = 0
+	p.resume()
+}
+
+// resume begins a step. The time since the previous one ended was not work.
+func (p *pager) resume() { p.resumed = time.Now() }
+
+func (p *pager) flush() {
+	p.endStep()
+	page := p.page
+	p.page = new(pb.ReadHistoryResponse)
+	p.pageSize = 0
+	if p.err != nil {
+		return
+	}
+	page.First = p.first
+	page.Last = p.last
+	page.Position = p.position.timestamp()
+	page.EndIsLost = p.endIsLost
+	p.err = p.send(page)
+	p.sent = time.Now()
+	p.resume()
+}
+
+// finish sends the last response, and returns the first error.
+func (p *pager) finish() error {
+	p.flush()
+	return p.err
+}

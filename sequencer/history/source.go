@@ -1,0 +1,92 @@
+package history
+
+import (
+	"io"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// A Source is the history of one member.
+type Source struct {
+	// Member is the name of the member, or empty for a directory.
+	Member string
+	// Files lists the files, oldest first.
+	Files []File
+	// OldFiles is the number of files in the format of earlier releases.
+	OldFiles int
+	// Open opens one of Files, which may be compressed. Its error may be shown to any user.
+	Open func(File) (io.ReadCloser, error)
+
+	// End is the mark of the member's latest command, or nil if that is unknown.
+	End *pb.Event
+	// Recording is the name of the file that has everything up to End, if there is one.
+	Recording string
+	// Err is set instead of the other fields if the member could not be asked.
+	Err error
+}
+
+// skip drops the files before the last one for which hasBegun returns true.
+func (s *Source) skip(hasBegun func(File) bool) {
+	for len(s.Files) > 1 && hasBegun(s.Files[1]) {
+		s.Files = s.Files[1:]
+	}
+}
+
+// A position is the place in the history up to which a search has read. Members begin their files at
+// different commands, and a file may break off within one, so a position counts lines.
+type position struct {
+	complete uint64 // the last command of which all events have been read
+	lines    int    // of the next command that have been read
+	revision uint64 // the latest one, or 0
+	time     []byte // of the latest line, in RFC 3339
+}
+
+// A cursor is the place of a line in its file.
+type cursor struct {
+	command uint64
+	lines   int // of that command, including this one
+}
+
+func (c *cursor) advance(l *line) {
+	if l.command != c.command {
+		*c = cursor{command: l.command}
+	}
+	c.lines++
+}
+
+// hasPassed reports whether the line at c comes before p.
+func (p *position) hasPassed(c cursor) bool {
+	return c.command <= p.complete || c.command == p.complete+1 && c.lines <= p.lines
+}
+
+// moveTo moves p behind a line, which is at c.
+func (p *position) moveTo(l *line, c cursor) {
+	p.complete = c.command - 1
+	p.lines = c.lines
+	if l.kind == pb.EventType_EVENT_TYPE_PROGRESS { // a mark is the last line of its command
+		p.complete = c.command
+		p.lines = 0
+	}
+	p.revision = max(p.revision, l.revision)
+	p.time = append(p.time[:0], l.time...)
+}
+
+// timestamp returns the time of p, which may be nil, or nil if that is unknown.
+func (p *position) timestamp() *timestamppb.Timestamp {
+	if p == nil || len(p.time) == 0 {
+		return nil
+	}
+	return timestamppb.New(parseTime(p.time))
+}
+
+// positionAt returns the position after a command.
+func positionAt(command uint64, t time.Time) *position {
+	p := &position{complete: command}
+	if !t.IsZero() {
+		p.time = t.AppendFormat(nil, time.RFC3339Nano)
+	}
+	return p
+}

@@ -1,0 +1,86 @@
+package history
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/sequencer/internal/wire"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// A view decides what a user may see: what Watch would show, the outages, and the sessions on the
+// user's locks. It looks only at decoded events, never at the text of a line.
+type view struct {
+	user     *access.User
+	seesAll  bool
+	sessions recentSet // the IDs of those that have used the user's locks
+}
+
+func newView(user *access.User) *view {
+	return &view{user: user, seesAll: user.Has(access.RoleViewer, "")}
+}
+
+// admit reports whether the user may see e, and removes the parts that the user may not.
+func (v *view) admit(e *pb.Event) bool {
+	if v.seesAll {
+		return true
+	}
+	if !v.sees(e) {
+		return false
+	}
+	// Anyone can name any ID in a request, but only a session's own requests have its age.
+	if e.Lock != "" && e.Session.GetAge() > 0 {
+		v.sessions.add(e.Session.Id)
+	}
+
+	wire.RedactCycle(e.Cycle, v.user)
+	if e.ClosedBy != nil && !v.user.Has(access.RoleViewer, e.ClosedBy.Lock) {
+		e.ClosedBy = &pb.Event{Lock: access.Redacted, Session: &pb.SessionInfo{Name: access.Redacted}}
+	}
+	e.Deadlocked = slices.DeleteFunc(e.Deadlocked, func(s *pb.SessionInfo) bool { return !v.owns(s.User) })
+	if e.Error != nil && e.Error.Reason != pb.Reason_REASON_UNSPECIFIED && !v.owns(e.User) {
+		e.Error.Message = DescribeReason(e.Error.Reason) // the message may name another lock
+	}
+	return true
+}
+
+func (v *view) sees(e *pb.Event) bool {
+	switch e.Type {
+	case pb.EventType_EVENT_TYPE_PROGRESS, pb.EventType_EVENT_TYPE_LEADER_CHANGED, pb.EventType_EVENT_TYPE_STALLED:
+		return true
+	case pb.EventType_EVENT_TYPE_UNSPECIFIED:
+		return false
+	}
+	if e.Lock != "" {
+		return v.user.Has(access.RoleViewer, e.Lock)
+	}
+	return v.owns(e.Session.GetUser()) || v.owns(e.User) || v.sessions.has([]byte(e.Session.GetId()))
+}
+
+func (v *view) owns(user string) bool { return user != "" && user == v.user.Name }
+
+// DescribeReason returns words such as "session not found".
+func DescribeReason(reason pb.Reason) string {
+	name := strings.TrimPrefix(reason.String(), "REASON_")
+	return strings.ToLower(strings.ReplaceAll(name, "_", " "))
+}
+
+// A recentSet has the names that were added during the current file or the one before it, so the size
+// of a file bounds its own. Whatever is still in use is repeated at the start of each file. The zero
+// value is empty.
+type recentSet struct{ current, previous map[string]bool }
+
+func (s *recentSet) add(name string) {
+	if s.current == nil {
+		s.current = make(map[string]bool)
+	}
+	s.current[name] = true
+}
+
+func (s *recentSet) has(name []byte) bool { return s.current[string(name)] || s.previous[string(name)] }
+
+func (s *recentSet) nextFile() {
+	s.previous = s.current
+	s.current = nil
+}
