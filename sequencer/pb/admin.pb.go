@@ -321,7 +321,9 @@ type ReadHistoryRequest struct {
 	// A session's name, NAME#AGE, either one with @HOST, or its ID.
 	Client string `protobuf:"bytes,6,opt,name=client,proto3" json:"client,omitempty"`
 	// Select expiries, revocations, rejected requests and waits.
-	Problems      bool `protobuf:"varint,7,opt,name=problems,proto3" json:"problems,omitempty"`
+	Problems bool `protobuf:"varint,7,opt,name=problems,proto3" json:"problems,omitempty"`
+	// Return only what is needed for the leases, requests and minimum holds during the period.
+	StateOnly     bool `protobuf:"varint,8,opt,name=state_only,json=stateOnly,proto3" json:"state_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -387,6 +389,13 @@ func (x *ReadHistoryRequest) GetClient() string {
 func (x *ReadHistoryRequest) GetProblems() bool {
 	if x != nil {
 		return x.Problems
+	}
+	return false
+}
+
+func (x *ReadHistoryRequest) GetStateOnly() bool {
+	if x != nil {
+		return x.StateOnly
 	}
 	return false
 }
@@ -1152,13 +1161,15 @@ const file_lkactor_v1_admin_proto_rawDesc = "" +
 	"\x06leases\x18\x01 \x03(\v2\x11.lkactor.v1.LeaseR\x06leases\"\x0f\n" +
 	"\rBackupRequest\"$\n" +
 	"\x0eBackupResponse\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\"\xdb\x01\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"\xfa\x01\n" +
 	"\x12ReadHistoryRequest\x12.\n" +
 	"\x04from\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04from\x12*\n" +
 	"\x02to\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x02to\x12\x12\n" +
 	"\x04lock\x18\x05 \x01(\tR\x04lock\x12\x16\n" +
 	"\x06client\x18\x06 \x01(\tR\x06client\x12\x1a\n" +
-	"\bproblems\x18\a \x01(\bR\bproblemsJ\x04\b\x01\x10\x02J\x04\b\x02\x10\x03R\x06memberR\rfirst_command\"\xa2\x02\n" +
+	"\bproblems\x18\a \x01(\bR\bproblems\x12\x1d\n" +
+	"\n" +
+	"state_only\x18\b \x01(\bR\tstateOnlyJ\x04\b\x01\x10\x02J\x04\b\x02\x10\x03R\x06memberR\rfirst_command\"\xa2\x02\n" +
 	"\x13ReadHistoryResponse\x12)\n" +
 	"\x06events\x18\x02 \x03(\v2\x11.lkactor.v1.EventR\x06events\x12\x1a\n" +
 	"\bwarnings\x18\x03 \x03(\tR\bwarnings\x120\n" +
