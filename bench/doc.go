@@ -13,5 +13,5 @@
 //	faults    checks a cluster for safety while members, links and disks fail
 //	noisy     measures one user's latency while another attacks the server
 //	peers     compares throughput, failover and fleets of jobs with etcd
-//	scale     finds the limits on sessions, jobs and TTLs
+//	scale     finds the limits on sessions, jobs, TTLs and the history
 package bench

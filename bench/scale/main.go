@@ -7,6 +7,7 @@
 //	go run ./bench/scale [flags] sessions  # many sessions survive kill -9 of the leader
 //	go run ./bench/scale [flags] jobs      # memory and disk stay flat over many jobs
 //	go run ./bench/scale [flags] ttl       # the shortest TTL that survives a member failure
+//	go run ./bench/scale [flags] history   # the size of a day's history, and the cost of questions
 package main
 
 import (
@@ -15,6 +16,7 @@ import (
 	"errors"
 	"flag"
 	"strings"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -26,7 +28,7 @@ import (
 const concurrency = 512
 
 func main() {
-	n := flag.Uint("n", 0, "number of sessions (default 20000), jobs (1000000) or ttl rounds (3)")
+	n := flag.Uint("n", 0, "number of sessions (default 20000), jobs (1000000), ttl rounds (3) or hours of history (24)")
 	harness.Main(func(ctx context.Context, binary string) (*report.Result, error) {
 		switch strings.Join(flag.Args(), " ") {
 		case "sessions":
@@ -35,8 +37,10 @@ func main() {
 			return manyJobs(ctx, binary, cmp.Or(int(*n), 1_000_000))
 		case "ttl":
 			return shortestTTL(ctx, binary, cmp.Or(int(*n), 3))
+		case "history":
+			return longHistory(ctx, binary, time.Duration(cmp.Or(*n, 24))*time.Hour)
 		}
-		return nil, errors.New("usage: scale [flags] sessions|jobs|ttl")
+		return nil, errors.New("usage: scale [flags] sessions|jobs|ttl|history")
 	})
 }
 
