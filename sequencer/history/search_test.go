@@ -386,3 +386,17 @@ func TestTimesAllowForAnOutage(t *testing.T) {
 		t.Errorf("got\n%s", text(events))
 	}
 }
+
+func TestStateInTheMillisecondInWhichAFileBegins(t *testing.T) {
+	s, members, dirs := newService(t, 1)
+	s.lock(s.open("", "job", time.Hour), "L")
+	s.tick(time.Second + 999*time.Microsecond)
+	members[0].EndFile()
+	s.tick(time.Second)
+	must(t, members[0].Stop())
+	at := timestamppb.New(origin.Add(time.Second))
+	got := search(t, &pb.ReadHistoryRequest{From: at, To: at, StateOnly: true}, access.Local(), dirs...)
+	if len(got.Events) != 1 {
+		t.Errorf("got %v, want the lease", got.Events)
+	}
+}
