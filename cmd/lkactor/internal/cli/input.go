@@ -30,8 +30,8 @@ func (e *inputError) Error() string { return fmt.Sprintf("cannot read %s: %v", e
 
 func (e *inputError) Unwrap() error { return e.err }
 
-// OpenInput opens the named file, which may be compressed with gzip. Canceling ctx interrupts a
-// read from stdin.
+// OpenInput opens the named file, which may be compressed with zstd or gzip. Canceling ctx
+// interrupts a read from stdin.
 func OpenInput(ctx context.Context, name string, stdin io.Reader) (*Input, error) {
 	if name == stdinName {
 		pr, pw := io.Pipe()
