@@ -105,11 +105,28 @@ $`)
 	sh.run("lkactor run --lock exports -- printenv LKACTOR_TOKEN", 0, "^1001\n")
 }
 
-func TestV01History(t *testing.T) {
+func TestV01HistoryIsRecognized(t *testing.T) {
 	sh := newShellWithFiles(t, "v0.1")
-	sh.run("tar -xzf data.tar.gz --no-same-owner", 0, "")
-	sh.run("lkactor explain data/history/*.ndjson", 0, `(?s)exports: granted to "etl" with token 102.*`+
-		`exports: "mail" queued at position 2.*\n`+
-		`10 grants, 0 expiries, 0 rejected requests, 1 stale write, 1 deadlock\n`)
-	sh.run("lkactor replay data/history/*.ndjson", 0, `"reason":"REASON_STALE_TOKEN"`)
+	sh.run("tar -xzf data.tar.gz --no-same-owner; gzip -c data/history/*.ndjson >finished.gz", 0, "")
+	const want = "this is a history of commands, from an earlier release"
+	for _, file := range []string{"data/history/*.ndjson", "finished.gz"} {
+		sh.run("lkactor explain "+file, 65, want)
+		sh.run("lkactor replay "+file, 2, want)
+	}
+	sh.run("lkactor explain data", 65, want)
+}
+
+func TestV01HistoryIsAGapAfterAnUpgrade(t *testing.T) {
+	sh := newShellWithFiles(t, "v0.1")
+	sh.run("tar -xzf data.tar.gz --no-same-owner; cp data/history/*.ndjson old", 0, "")
+	server, _ := sh.serve("--data data")
+	sh.run("lkactor run --lock idle -- true", 0, "")
+	for _, explain := range []string{"lkactor explain ", "lkactor explain data "} {
+		sh.await(explain+"--lock idle", "with token 103")
+		sh.run(explain+"--lock exports --at now", 0, `held by "etl" on worker-1 .*token 102.*\n  1. "report".*\n  2. "mail"`)
+		sh.run(explain+"--problems --from 2000-01-01", 0, `(?s)the history has a gap until .*skipped 1 history file of commands`)
+		sh.run(explain+"--at 2000-01-01", 1, "skipped 1 history file of commands")
+	}
+	server.stop()
+	sh.run("lkactor verify data; cmp old data/history/history-00000000000000000001.ndjson", 0, "intact")
 }

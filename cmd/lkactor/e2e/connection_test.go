@@ -7,13 +7,10 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"io"
-	"log"
 	"math"
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
 	"os"
 	"path/filepath"
 	"sync/atomic"
@@ -27,22 +24,6 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
-
-// newGateway returns an unstarted reverse proxy that forwards the requests which admit accepts.
-func newGateway(t *testing.T, target string, admit func(http.ResponseWriter, *http.Request) bool) *httptest.Server {
-	forward := &httputil.ReverseProxy{
-		Rewrite:  func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: target}) },
-		ErrorLog: log.New(io.Discard, "", 0),
-	}
-	gateway := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if admit(w, r) {
-			forward.ServeHTTP(w, r)
-		}
-	}))
-	gateway.Config.ErrorLog = forward.ErrorLog
-	t.Cleanup(gateway.Close)
-	return gateway
-}
 
 func TestWaitAndConnectTimeoutAreSeparate(t *testing.T) {
 	sh, address := newServer(t)

@@ -106,7 +106,7 @@ func TestHistoryRotatesAndSurvivesDeletion(t *testing.T) {
 	sh := newShell(t)
 	const flags = "--data d --history-file-size 1KiB --history-max-size 4KiB"
 	srv, _ := sh.serve(flags)
-	first := sh.await("ls d/history", `history-\d+.ndjson`)
+	first := sh.await("ls d/history", `history-\S+?\.ndjson`)
 	sh.await("lkactor run --lock a -- true; ls d/history/"+first+"* || echo pruned", "pruned")
 	sh.await("rm -r d/history && echo deleted", "deleted")
 	sh.await("lkactor run --lock later -- true; lkactor explain d/history", `later.*granted`)

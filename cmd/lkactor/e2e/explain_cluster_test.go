@@ -4,6 +4,8 @@ package e2e
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 )
@@ -34,6 +36,7 @@ func TestExplainThroughAnyOneMember(t *testing.T) {
 	if export.wait() == 0 {
 		t.Fatal("the job kept its lock without a quorum")
 	}
+	c.run("lkactor explain --lock db --at "+busy, 0, `held by "upgrade"`) // c has no quorum
 	c.startMembers("lkactor", "a", "b")
 	c.awaitHealthy()
 	c.await("lkactor explain c --client export", `"export" on \S+ lost x`)
@@ -54,4 +57,19 @@ func TestExplainThroughAnyOneMember(t *testing.T) {
 			c.run(explain+" "+flags+" >remote; lkactor explain a "+flags+" | diff - remote", 0, "")
 		}
 	}
+}
+
+func TestIncidentGuideRecipes(t *testing.T) {
+	t.Parallel()
+	sh := newShell(t)
+	check(t, os.CopyFS(sh.dir, os.DirFS(filepath.Join(repositoryRoot, "docs/examples/incidents"))))
+	blocks := shellBlocks(sh, "docs/guides/incidents.md")
+	wantBlocks(t, blocks, 3, 3)
+	runBlocks(sh, blocks)
+
+	// A server's directory also has compressed files and other ones.
+	sh.serve("--data live --history-file-size 1KiB")
+	sh.run("lkactor acquire --lock db --name upgrade --ttl 1h; lkactor revoke db --force", 0, "")
+	sh.await("lkactor run --lock other -- true; ls live/history", `\.zst\n`)
+	sh.await("cd live; "+blocks[0].script, `^\S+ db upgrade CAUSE_REVOKED\n$`)
 }

@@ -3,20 +3,25 @@
 package e2e
 
 import (
+	"context"
 	"fmt"
-	"os"
+	"net/http"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
-	"github.com/leasekeeper/lkactor/sequencer/history"
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/leasekeeper/lkactor/sequencer/history/historytest"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
 
-// yesterday is a history in which "old" finished 30 hours ago, and "etl" took over and wrote a
-// value 2 hours ago. Its argument is the time at which it begins.
-const yesterday = `{"lkactor":3}
-{"engine":{"clusterVersion":1}}
-{"tick":{"wallTime":%q}}
+// yesterday has the commands with which "old" finished 30 hours ago, and "etl" took over and wrote a
+// value 2 hours ago. Its argument is the time at which they begin.
+const yesterday = `{"tick":{"wallTime":%q}}
 {"newSessionId":"a","request":{"openSession":{"name":"old"}}}
 {"request":{"acquire":{"sessionId":"a","seq":"1","lock":"L"}}}
 {"request":{"closeSession":{"sessionId":"a"}}}
@@ -27,25 +32,31 @@ const yesterday = `{"lkactor":3}
 {"time":"108000000000000","tick":{}}
 `
 
+// adoptHistory moves a recorded history into a data directory, as if its server had written it.
+func (sh *shell) adoptHistory(from, data string) {
+	id := sh.run("cat "+data+"/member.json", 0, `"cluster":"(.*?)"`)
+	sh.run(fmt.Sprintf(`sed -i '1s/"%s"/"%s"/' %s/*; mv %[3]s %s/history`, historytest.Cluster, id, from, data), 0, "")
+}
+
 func TestExplainReadsTheLastDayFromTheService(t *testing.T) {
 	t.Parallel()
 	sh := newShell(t)
 	_, address := sh.serve("--history=false")
 	sh.run("lkactor explain", 1, "no member has a history")
-	check(t, os.MkdirAll(filepath.Join(sh.dir, "lkactor.data/history"), 0o700))
 	start := time.Now().Add(-30 * time.Hour).Format(time.RFC3339)
-	sh.write("lkactor.data/history/"+history.FileName(1), fmt.Sprintf(yesterday, start))
+	check(t, record(filepath.Join(sh.dir, "recorded"), fmt.Sprintf(yesterday, start)))
+	sh.adoptHistory("recorded", "lkactor.data")
 
 	sh.run("lkactor explain", 0, `^lkactor: the history covers \S+ to \S+; reading the 24 hours from .*\n`+
-		`.*session "etl" opened\n.*\n.*set "k" to "\(redacted\)"`)
-	sh.run("lkactor explain --at 3d", 1, `^lkactor: the history covers .*\nlkactor: \S+ is before the history\n$`)
+		`.*session "etl" opened\n.*\n.*set "k"\n`)
+	sh.run("lkactor explain --at 3d", 1, `^lkactor: the history covers .*\nlkactor: \S+ is before the history, .*\n$`)
 	sh.run("lkactor explain --to 2999-01-01", 0, `granted to "etl"`)
 	sh.run("lkactor explain --to 20h", 0, `granted to "old"`)
 	for _, flags := range []string{"--from 2d", "--from 2d --json", "--from 2d --format svg --title T"} {
 		sh.run("lkactor explain "+flags+" >remote; lkactor explain lkactor.data "+flags+" >local\n"+
-			"grep -q SECRET local; sed 's/SECRET/(redacted)/' local | diff - remote", 0, "")
+			"diff local remote", 0, "")
 	}
-	sh.converse("lkactor explain", `reading file 1 of 1, \d+ B received`, "")
+	sh.run("grep -r SECRET lkactor.data/history", 1, "^$")
 	sh.run("lkactor explain lkactor.data --server "+address, 64, "--server: cannot be combined with a LOG")
 }
 
@@ -69,34 +80,137 @@ func TestViewerInvestigatesWithoutTheDisk(t *testing.T) {
 	sh.run(explain+"--client backup", 0, `acquire by "backup" rejected: `+upgrade)
 	soon := time.Now().Add(30 * time.Minute).Format(time.RFC3339)
 	sh.run(explain+"--lock db --at "+soon, 1, "is after the history")
-	sh.run("lkactor explain --api-key-file team", 77, "")
 }
 
-// The server dies between two files, while explain waits for its output to be read. The next call
-// either fails on the old connection or finds no member.
-func TestExplainSaysWhatToDoIfItsMemberDies(t *testing.T) {
+func TestTeamInvestigatesOnlyItsOwnLocks(t *testing.T) {
 	t.Parallel()
 	sh := newShell(t)
-	server, _ := sh.serve("--history=false")
-	check(t, os.MkdirAll(filepath.Join(sh.dir, "lkactor.data/history"), 0o700))
-	const (
-		start    = `{"lkactor":3}` + "\n" + `{"engine":{"clusterVersion":1,"epoch":%q,"applied":%d}}` + "\n"
-		open     = `{"newSessionId":"%d","request":{"openSession":{"name":"%060[1]d"}}}` + "\n"
-		sessions = 5000 // their events take 500 kB, far more than a pipe holds
-	)
-	epoch := time.Now().Format(time.RFC3339)
-	first := fmt.Appendf(nil, start, epoch, 0)
-	for i := range sessions {
-		first = fmt.Appendf(first, open, i)
-	}
-	sh.write("lkactor.data/history/"+history.FileName(1), string(first))
-	sh.write("lkactor.data/history/"+history.FileName(sessions+1), fmt.Sprintf(start, epoch, sessions))
+	sh.env = append(sh.env, "LKACTOR_AUTH_FILE=auth.yaml")
+	sh.run("lkactor key create ops --role admin >ops; lkactor key create team --role viewer:db >team", 0, "")
+	sh.serve("")
+	sh.env = append(sh.env, "LKACTOR_API_KEY_FILE=ops")
+	sh.run("lkactor acquire --lock secret --name secret --ttl 1h; lkactor revoke secret --force", 0, "")
+	sh.run("lkactor acquire --lock db --name upgrade --ttl 1h; lkactor revoke db --force", 0, "")
 
-	explain := sh.startScript(`exec 3<&0; { lkactor explain --connect-timeout 2s || echo "exit $?" >&2; } |` +
-		`{ read -r line; echo paused; cat <&3; cat >/dev/null; }`)
-	explain.await("paused")
-	server.kill()
-	explain.finish(0, `the output is incomplete\nRun the command again.*--server.\nexit 69`)
+	const explain = "lkactor explain --api-key-file team "
+	for _, flags := range []string{"", "--problems", "--lock db", "--client upgrade", "--json", "--format html"} {
+		output := sh.await(explain+flags, `(?s).*token 1 of \S*upgrade\S* was revoked by.*`)
+		if strings.Contains(output, "secret") {
+			t.Errorf("explain %s shows another team's lock:\n%s", flags, output)
+		}
+	}
+	sh.run(explain+"--client secret", 0, "no event matches")
+	sh.run(explain+"--lock secret", 77, "")
+}
+
+type historyStream = connect.ServerStream[pb.ReadHistoryResponse]
+
+// newFakeHistory starts a parallel test with a server whose ReadHistory is replaced by read.
+func newFakeHistory(t *testing.T, read func(context.Context, *historyStream) error) *shell {
+	sh, address := newServer(t)
+	const procedure = pbconnect.AdminServiceReadHistoryProcedure
+	handler := connect.NewServerStreamHandlerSimple(procedure,
+		func(ctx context.Context, _ *pb.ReadHistoryRequest, stream *historyStream) error {
+			return read(ctx, stream)
+		})
+	gateway := newGateway(t, address, func(w http.ResponseWriter, r *http.Request) bool {
+		if r.URL.Path == procedure {
+			handler.ServeHTTP(w, r)
+		}
+		return r.URL.Path != procedure
+	})
+	gateway.Start()
+	sh.env = append(sh.env, "LKACTOR_SERVER="+gateway.Listener.Addr().String())
+	return sh
+}
+
+// halfwayPage returns a response from the middle of a history of two hours. Each of its sessions
+// takes a line of 1 KiB in the output.
+func halfwayPage(sessions int) *pb.ReadHistoryResponse {
+	now := time.Now()
+	page := &pb.ReadHistoryResponse{
+		First:    timestamppb.New(now.Add(-2 * time.Hour)),
+		Position: timestamppb.New(now.Add(-time.Hour)),
+		Last:     timestamppb.New(now),
+	}
+	for range sessions {
+		session := &pb.SessionInfo{Id: "a", Name: strings.Repeat("x", 1024)}
+		opened := &pb.Event{Type: pb.EventType_EVENT_TYPE_SESSION_OPENED, Time: page.Position, Session: session}
+		page.Events = append(page.Events, opened)
+	}
+	return page
+}
+
+func TestExplainSaysWhatToDoIfItsMemberDies(t *testing.T) {
+	sh := newFakeHistory(t, func(_ context.Context, stream *historyStream) error {
+		_ = stream.Send(halfwayPage(1)) // the output shows whether it has arrived
+		panic(http.ErrAbortHandler)
+	})
+	sh.run("lkactor explain --connect-timeout 2s", 69,
+		`^.*\n.*opened\n.*the output is incomplete\nRun the command again.*--server.\n$`)
+}
+
+func TestSlowSearchShowsProgressUntilInterrupted(t *testing.T) {
+	ended := make(chan struct{})
+	sh := newFakeHistory(t, func(ctx context.Context, stream *historyStream) error {
+		defer close(ended)
+		for ctx.Err() == nil {
+			_ = stream.Send(halfwayPage(0)) // it fails only when ctx ends
+			time.Sleep(50 * time.Millisecond)
+		}
+		return ctx.Err()
+	})
+	sh.converse("trap : INT; lkactor explain; echo status $?",
+		`searching the history, at .* \(50%\)`, "\x03",
+		`%\)\r\x1b\[K(lkactor: interrupted\s+)?status 130`, "")
+	select {
+	case <-ended:
+	case <-time.After(testTimeout):
+		t.Error("the server is still searching")
+	}
+}
+
+// A server drops a client that stops reading, so explain must read on while its output is blocked.
+func TestExplainDoesNotMakeTheServerWaitForAPager(t *testing.T) {
+	const pages, sessions = 512, 64 // 32 MiB, which is more than a pipe and a socket hold
+	sent := make(chan struct{})
+	sh := newFakeHistory(t, func(_ context.Context, stream *historyStream) error {
+		defer close(sent)
+		page := halfwayPage(sessions)
+		for range pages {
+			if err := stream.Send(page); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	explain := sh.startScript(`exec 3<&0; lkactor explain | { cat <&3; grep -c opened; }`)
+	select {
+	case <-sent:
+	case <-time.After(testTimeout):
+		t.Fatal("the server is waiting for the pager")
+	}
+	explain.finish(0, fmt.Sprintf("\n%d\n$", pages*sessions))
+}
+
+// A server that records commands responds like this to a viewer of all locks, and to any other user.
+func TestExplainSaysToUpgradeAnOldServer(t *testing.T) {
+	for code, rejection := range map[connect.Code]*pb.Error{
+		connect.CodeInvalidArgument: pb.Errorf(pb.Reason_REASON_INVALID_ARGUMENT,
+			"invalid ReadHistoryRequest: unknown field 3 in (lkactor.v1.ReadHistoryRequest)"),
+		connect.CodePermissionDenied: pb.Errorf(pb.Reason_REASON_PERMISSION_DENIED,
+			`permission denied: "team" does not have the viewer role on the empty prefix`),
+	} {
+		t.Run(code.String(), func(t *testing.T) {
+			sh := newFakeHistory(t, func(context.Context, *historyStream) error {
+				detail, _ := connect.NewErrorDetail(rejection)
+				err := connect.NewError(code, rejection)
+				err.AddDetail(detail)
+				return err
+			})
+			sh.run("lkactor explain", 1, "the server runs an earlier release.*\nUpgrade the server")
+		})
+	}
 }
 
 func TestExplainNeedsADurableServer(t *testing.T) {

@@ -6,9 +6,13 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log"
 	"math/rand/v2"
 	"net"
 	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -267,4 +271,20 @@ func dial(t *testing.T, config client.Config) *client.Client {
 	check(t, err)
 	t.Cleanup(func() { _ = c.Close() })
 	return c
+}
+
+// newGateway returns an unstarted reverse proxy that forwards the requests which admit accepts.
+func newGateway(t *testing.T, target string, admit func(http.ResponseWriter, *http.Request) bool) *httptest.Server {
+	forward := &httputil.ReverseProxy{
+		Rewrite:  func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: target}) },
+		ErrorLog: log.New(io.Discard, "", 0),
+	}
+	gateway := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if admit(w, r) {
+			forward.ServeHTTP(w, r)
+		}
+	}))
+	gateway.Config.ErrorLog = forward.ErrorLog
+	t.Cleanup(gateway.Close)
+	return gateway
 }

@@ -35,10 +35,11 @@ func runScripts(t *testing.T, dir string) {
 		UpdateScripts: *update,
 		Deadline:      time.Now().Add(5 * time.Minute),
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"exits": cmdExits,
-			"mode":  cmdMode,
-			"serve": cmdServe,
-			"write": cmdWrite,
+			"exits":  cmdExits,
+			"mode":   cmdMode,
+			"record": cmdRecord,
+			"serve":  cmdServe,
+			"write":  cmdWrite,
 		},
 		Setup: func(env *testscript.Env) error {
 			env.Setenv("REPO", repo)

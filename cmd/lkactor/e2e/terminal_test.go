@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -58,8 +57,6 @@ func (sh *shell) converse(script string, dialog ...string) string {
 func TestReplayOnTerminalShowsOperations(t *testing.T) {
 	t.Parallel()
 	sh := newShell(t)
-	history, err := filepath.Abs("../../../docs/examples/incidents/outage.ndjson")
-	check(t, err)
 	sh.write("log", "[[\"acquire\", 0,\n \"a\u202e\", \"L\", 5], [\"renew\", 9, \"a\", \"L\", 5], {}]")
 	sh.write("ttl", `[["acquire",0,"a","L",1.5]]`)
 	sh.write("repeat", `[["repeat",4611686018427387900,9,1,["inspect","L"]]]`)
@@ -70,7 +67,6 @@ func TestReplayOnTerminalShowsOperations(t *testing.T) {
 			`\["renew",9,"a","L",5\] +-> "error: not holder"\s+` +
 			`\{\} +-> "error: invalid arguments"  \w.* \(O\d\)\s+finished`,
 		"lkactor replay --json log": `^\[\s+\["granted",1,5\],`,
-		"lkactor replay " + history: `\{"acquire":.* -> \{"acquire":\{"status":"ACQUIRE_STATUS_GRANTED"`,
 	} {
 		sh.converse(script, want, "")
 	}
