@@ -52,7 +52,7 @@ func TestFullHistoryDiskDoesNotStopTheEngine(t *testing.T) {
 	enlarge()
 	m = start(t, dir, Options{History: true})
 	m.openSession()
-	m.stopAndCheckHistory(1)
+	m.stopAndCheckHistory(0)
 }
 
 func TestStalledHistoryDoesNotPreventAStart(t *testing.T) {
@@ -75,7 +75,7 @@ func TestStalledHistoryDoesNotPreventAStart(t *testing.T) {
 	must(t, fifo.Close())
 	eventually(t, "a new history file", func() bool {
 		m.openSession()
-		names, _ := history.List(filepath.Join(dir, historyDir))
+		names, _, _ := history.List(filepath.Join(dir, historyDir))
 		return len(names) > 1
 	})
 }

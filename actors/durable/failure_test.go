@@ -82,7 +82,7 @@ func TestPoisonedEntryFailsEveryStartUntilSkipped(t *testing.T) {
 
 		m = start(t, m.dir, Options{History: true}) // the snapshot remembers the entry
 		equal(t, "position", m.acquire("L").Position, 2)
-		m.stopAndCheckHistory(1)
+		m.stopAndCheckHistory(0)
 
 		// A new member gets the entry from that snapshot too, so it agrees with the leader.
 		c := newStoppedCluster(t, "a", "b")

@@ -287,11 +287,6 @@ func canonical(records []*pb.SnapshotRecord) string {
 	return strings.Join(lines, "\n")
 }
 
-// canonicalState is like canonical for the state of a machine.
-func canonicalState(t testing.TB, state *machine.Machine) string {
-	return canonical(readRecords(t, state.Snapshot()))
-}
-
 // A cluster runs members in one process, on a fake network.
 type cluster struct {
 	t         testing.TB

@@ -2,131 +2,269 @@ package durable
 
 import (
 	"bytes"
-	"compress/gzip"
+	"context"
+	"errors"
 	"fmt"
-	"io"
+	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/peer"
+	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/history"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-func (m *testMember) readHistory(member string, firstCommand uint64) string {
-	m.t.Helper()
-	var file bytes.Buffer
-	must(m.t, m.ReadHistory(m.t.Context(), member, firstCommand, &file))
-	zip, err := gzip.NewReader(&file)
-	must(m.t, err)
-	text, err := io.ReadAll(zip)
-	must(m.t, err)
-	return string(text)
+// describe returns the grants and gaps of a search, such as "a gap (a) b". Repeated grants are in
+// parentheses.
+func describe(found *pb.ReadHistoryResponse) string {
+	var words []string
+	for _, e := range found.Events {
+		switch {
+		case e.Type == pb.EventType_EVENT_TYPE_GAP:
+			words = append(words, "gap")
+		case e.Type == pb.EventType_EVENT_TYPE_GRANTED && e.Repeated:
+			words = append(words, "("+e.Lock+")")
+		case e.Type == pb.EventType_EVENT_TYPE_GRANTED:
+			words = append(words, e.Lock)
+		}
+	}
+	if found.EndIsLost {
+		words = append(words, "lost")
+	}
+	return strings.Join(words, " ")
 }
 
-func TestAnyMemberServesEveryHistoryWithoutValues(t *testing.T) {
+// wantHistory searches for everything. It checks the result as describe returns it, and a part of each
+// warning.
+func (m *testMember) wantHistory(want string, warnings ...string) {
+	m.t.Helper()
+	found := m.searchAll()
+	equal(m.t, "the history through "+m.Member(), describe(found), want)
+	if !slices.EqualFunc(found.Warnings, warnings, strings.Contains) {
+		m.t.Errorf("got the warnings %q through %s, want %q", found.Warnings, m.Member(), warnings)
+	}
+	for _, private := range []string{"SECRET", "localhost", filepath.Dir(m.dir)} {
+		if strings.Contains(found.String(), private) {
+			m.t.Errorf("the result contains %q: %v", private, found)
+		}
+	}
+}
+
+// skipOnB runs during while b is down. Then b catches up from a snapshot, so it has no history of that
+// time, and a grants the lock "after". Member a must be the leader.
+func (c *cluster) skipOnB(during func()) {
+	a := c.members["a"]
+	c.converge()
+	c.members["b"].stop()
+	during()
+	for range 3 {
+		a.openSession()
+		must(c.t, a.snapshot(c.t.Context()))
+	}
+	c.start("b")
+	c.converge()
+	a.acquire("after")
+	c.converge()
+	synctest.Wait()
+}
+
+// newClusterWithGap returns a cluster that has granted "before", "during" and "after". Member b has no
+// history of the second.
+func newClusterWithGap(t *testing.T) (_ *cluster, a, b, c *testMember) {
+	all := newCluster(t, Options{History: true})
+	a = all.lead("a")
+	token := a.acquire("before").Lease.Token
+	a.do(&pb.WriteRequest{Lock: "before", Key: "k", Value: "SECRET", Token: token})
+	all.skipOnB(func() { a.acquire("during") })
+	return all, a, all.members["b"], all.members["c"]
+}
+
+// historyPath returns the path of one of the member's history files, which must not be compressed.
+func (m *testMember) historyPath(index int) string {
+	files, _ := historyTexts(m.t, m.dir)
+	return filepath.Join(m.dir, historyDir, files[index].Name)
+}
+
+func TestAnyMemberServesTheWholeHistoryWithoutValues(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{History: true})
-		leader := c.leader()
-		token := leader.acquire("L").Lease.Token
-		leader.do(&pb.WriteRequest{Lock: "L", Key: "k", Value: "SECRET", Token: token})
-		c.converge()
-
-		// The follower catches up from a snapshot, so its second file begins with the value.
-		follower := c.next(leader)
-		follower.stop()
-		for range 3 {
-			leader.acquire("M")
-			must(t, leader.snapshot(t.Context()))
-		}
-		follower = c.start(follower.Member())
-		c.converge()
-		leader.acquire("M")
-		c.converge()
-		synctest.Wait()
-
-		list, err := follower.ListHistory(t.Context())
-		must(t, err)
-		equal(t, "files", len(list.Files), 4)
-		equal(t, "member", list.Member, follower.Member())
-		equal(t, "applied", list.Applied, leader.records()[0].GetEngine().Applied)
-		for _, file := range list.Files {
-			for _, via := range []*testMember{leader, follower} {
-				text := via.readHistory(file.Member, file.FirstCommand)
-				if strings.Contains(text, "SECRET") || !strings.Contains(text, "(redacted)") {
-					t.Errorf("%v through %s:\n%s", file, via.Member(), text)
-				}
+		all, a, b, _ := newClusterWithGap(t)
+		// A stale write and an oversized one are rejected in different ways.
+		a.try(&pb.WriteRequest{Lock: "before", Key: "k", Value: "SECRET", Token: 1 << 40})
+		a.try(&pb.WriteRequest{Lock: "before", Key: "k", Value: strings.Repeat("SECRET", 1<<16), Token: 1})
+		all.converge()
+		for _, m := range all.members {
+			m.wantHistory("before during after")
+			must(t, compareEvents(m.searchAll().Events, a.searchAll().Events))
+			_, texts := historyTexts(t, m.dir)
+			if text := strings.Join(texts, ""); strings.Contains(text, "SECRET") || !strings.Contains(text, "WRITE_ACCEPTED") {
+				t.Errorf("the files of %s have a value, or no write:\n%s", m.Member(), text)
 			}
 		}
+		b.stopAndCheckHistory(1)
+	})
+}
 
-		wantError(t, follower.ReadHistory(t.Context(), "../"+leader.Member(), 1, io.Discard), "there is no member")
-		wantError(t, follower.ReadHistory(t.Context(), leader.Member(), 2, io.Discard), "has no history-0")
+func TestSearchWarnsOfMembersThatAreDown(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		all, a, b, c := newClusterWithGap(t)
+		all.crash(c)
+		a.wantHistory("before during after") // it needs no other member
+		b.wantHistory("before during after", `member "c": skipped its history: it did not respond`)
 
-		// An error from the decoder would quote the file.
-		damaged := filepath.Join(leader.dir, historyDir, history.FileName(999))
-		must(t, os.WriteFile(damaged, []byte("{\"lkactor\":3}\nSECRET\n"), 0o600))
-		other := c.next(follower)
-		if other == leader {
-			other = c.next(leader)
-		}
-		other.stop()
-		list, err = follower.ListHistory(t.Context())
+		all.isolate(a, true)
+		eventually(t, "the loss of the quorum", func() bool { return b.Leader() == "" })
+		b.wantHistory("before gap (before) (during) after",
+			`member "b" has no leader`, `member "a": skipped`, `member "c": skipped`)
+	})
+}
+
+func TestSearchWarnsOfAnEarlierRelease(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		all, a, b, c := newClusterWithGap(t)
+		// This server has the identity of c, but no handlers for the history.
+		c.stop()
+		old, err := peer.Listen(address("c"), peer.Config{
+			Network: host{all.network, address("c")},
+			Logger:  slog.New(slog.DiscardHandler),
+			Timeout: all.timeout,
+		})
 		must(t, err)
-		if len(list.Files) != 3 || len(list.Problems) != 2 || strings.Contains(fmt.Sprint(list), "SECRET") {
-			t.Errorf("got %v, want the files of two members and two problems", list)
+		old.Start(func(err error) { t.Error(err) })
+		defer old.Close()
+
+		must(t, os.Remove(a.historyPath(0)))
+		b.wantHistory("before gap (before) (during) after", `member "c": skipped its history: it runs an earlier release`)
+	})
+}
+
+func TestSearchReplacesDamagedFiles(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		_, a, b, c := newClusterWithGap(t)
+		damage := func(m *testMember) {
+			path := m.historyPath(0)
+			data, err := os.ReadFile(path)
+			must(t, err)
+			// An error from the decoder would quote the file.
+			data = bytes.Replace(data, []byte(`"lock":"during"`), []byte(`"lock":SECRET  `), 1)
+			must(t, os.WriteFile(path, data, 0o600))
+		}
+		const corrupt = "the line is corrupt"
+		damage(a)
+		a.wantHistory("before during after", corrupt)
+		damage(c)
+		for _, m := range []*testMember{a, b, c} {
+			m.wantHistory("before gap (before) (during) after", corrupt, corrupt)
 		}
 	})
 }
 
-func TestLongHistoryOfAnotherMemberIsListed(t *testing.T) {
+func TestSearchReplacesDeletedFiles(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
-		leader := c.leader()
-		dir := filepath.Join(leader.dir, historyDir)
-		must(t, os.MkdirAll(dir, 0o700))
-		first := filepath.Join(dir, history.FileName(1))
-		const text = `{"lkactor":3}` + "\n" + `{"engine":{"epoch":"2026-03-01T00:00:00Z"}}` + "\n"
-		must(t, os.WriteFile(first, []byte(text), 0o600))
-		const files = 500 * 24
-		for i := uint64(2); i <= files; i++ {
-			must(t, os.Link(first, filepath.Join(dir, history.FileName(i))))
+		all := newCluster(t, Options{History: true})
+		a := all.lead("a")
+		a.acquire("before")
+		all.converge()
+		deleteFiles := func(m *testMember) {
+			synctest.Wait()
+			must(t, os.RemoveAll(filepath.Join(m.dir, historyDir)))
 		}
-		list, err := c.next(leader).ListHistory(t.Context())
-		must(t, err)
-		if len(list.Files) != files {
-			t.Errorf("got %d files and the problems %q, want %d files", len(list.Files), list.Problems, files)
-		}
+		deleteFiles(a)
+		a.wantHistory("before")
+		deleteFiles(all.members["b"])
+		deleteFiles(all.members["c"])
+		a.wantHistory("lost")
+
+		a.openSession() // the members find their files deleted
+		all.converge()
+		a.acquire("after")
+		a.wantHistory("(before) after")
 	})
 }
 
-func TestHistoryTransfersShareOneRate(t *testing.T) {
+func TestSearchSaysThatTheEndIsMissing(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m := start(t, tempDir(t), Options{})
-		eventually(t, "leadership", m.isLeader)
-		const tick = `{"time":"1000000000","tick":{}}` + "\n"
-		text := "{\"lkactor\":3}\n{\"engine\":{\"clusterVersion\":1}}\n" + strings.Repeat(tick, 1<<20/len(tick))
-		must(t, os.MkdirAll(filepath.Join(m.dir, historyDir), 0o700))
-		must(t, os.WriteFile(filepath.Join(m.dir, historyDir, history.FileName(1)), []byte(text), 0o600))
+		m := start(t, tempDir(t), Options{History: true})
+		m.acquire("on")
+		m.stop()
+		m = start(t, m.dir, Options{})
+		m.acquire("off")
+		m.wantHistory("on lost")
+	})
+}
 
-		began := time.Now()
-		var readers sync.WaitGroup
-		for range 4 {
-			readers.Go(func() {
-				if err := m.ReadHistory(t.Context(), m.Member(), 1, io.Discard); err != nil {
-					t.Error(err)
-				}
-			})
+func TestMemberWithoutAHistorySearchesThatOfTheOthers(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		all := newStoppedCluster(t, "a", "b", "c")
+		all.start("a")
+		all.start("b")
+		all.options.History = true
+		c := all.start("c")
+		a := all.lead("a")
+		a.acquire("L")
+		all.converge()
+
+		// The list of a long history is large. All but the last file are before the period.
+		dir := filepath.Join(c.dir, historyDir)
+		first := time.Now().Add(-1000 * time.Hour)
+		empty := filepath.Join(dir, "empty")
+		must(t, os.WriteFile(empty, nil, 0o600))
+		for i := range 500 * 24 {
+			name := history.FileName(&pb.Event{Time: timestamppb.New(first.Add(time.Duration(i) * time.Second))})
+			must(t, os.Link(empty, filepath.Join(dir, name)))
 		}
-		readers.Wait()
-		if took := time.Since(began); took < 450*time.Millisecond {
-			t.Errorf("4 MiB took %v, want about half a second", took)
+		a.wantHistory("L")
+		equal(t, "the start of the history", a.searchAll().First.AsTime().Unix(), first.Unix())
+	})
+}
+
+func TestCanceledSearchStops(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := start(t, tempDir(t), Options{History: true})
+		open := openRequest()
+		open.Metadata = map[string]string{"padding": strings.Repeat("x", 4000)}
+		for range 100 {
+			m.do(open)
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		pages := 0
+		err := m.ReadHistory(ctx, new(pb.ReadHistoryRequest), access.Local(), func(*pb.ReadHistoryResponse) error {
+			pages++
+			cancel()
+			return nil
+		})
+		equal(t, "the search was canceled", errors.Is(err, context.Canceled), true)
+		equal(t, "responses", pages, 1)
+	})
+}
+
+func TestMembersServeOnlyHistoryFiles(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		all := newCluster(t, Options{History: true})
+		a := all.lead("a")
+		members := a.parts.node.Members().Members
+		b := members[slices.IndexFunc(members, func(m member.Member) bool { return m.Name == "b" })]
+		name := filepath.Base(a.historyPath(0))
+		for _, name := range []string{"../member.json", "synced.json", "../history/" + name, name + "/../synced.json"} {
+			_, err := a.parts.dialer.Post(t.Context(), b, "/history/file", strings.NewReader(name))
+			wantError(t, err, "invalid name")
 		}
 	})
 }
@@ -134,21 +272,14 @@ func TestHistoryTransfersShareOneRate(t *testing.T) {
 func TestHistoryOfAnotherClusterIsNotServed(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
-		leader := c.leader()
-		dir := filepath.Join(leader.dir, historyDir)
-		must(t, os.MkdirAll(dir, 0o700))
-		const text = `{"lkactor":3,"cluster":"old"}` + "\n" + `{"engine":{"epoch":"2026-03-01T00:00:00Z"}}` + "\n"
-		must(t, os.WriteFile(filepath.Join(dir, history.FileName(1)), []byte(text), 0o600))
-
-		for _, via := range []*testMember{leader, c.next(leader)} {
-			list, err := via.ListHistory(t.Context())
-			must(t, err)
-			if len(list.Files) > 0 || !strings.Contains(fmt.Sprint(list.Problems), "another cluster") {
-				t.Errorf("got %v, want no files and a problem", list)
-			}
-			wantError(t, via.ReadHistory(t.Context(), leader.Member(), 1, io.Discard), "another cluster")
-		}
+		other := start(t, tempDir(t), Options{History: true})
+		other.acquire("SECRET")
+		other.stop()
+		all := newCluster(t, Options{})
+		a := all.lead("a")
+		must(t, os.CopyFS(filepath.Join(a.dir, historyDir), os.DirFS(filepath.Join(other.dir, historyDir))))
+		a.wantHistory("lost", "another cluster")
+		all.members["b"].wantHistory("lost", "another cluster")
 	})
 }
 
@@ -157,26 +288,53 @@ func TestHistoryFromBeforeARestoreIsNotContinued(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		old := start(t, tempDir(t), Options{History: true})
-		eventually(t, "leadership", old.isLeader)
+		old.acquire("backed up")
 		backup := old.backUp()
 		for range 5 {
 			old.acquire("before")
 		}
 		old.stop()
-		name := history.FileName(1)
-		want, err := os.ReadFile(filepath.Join(old.dir, historyDir, name))
+		want, err := os.ReadFile(old.historyPath(0))
 		must(t, err)
 
 		dir := tempDir(t)
 		must(t, restore(dir, backup, 1000))
 		must(t, os.CopyFS(filepath.Join(dir, historyDir), os.DirFS(filepath.Join(old.dir, historyDir))))
 		m := start(t, dir, Options{History: true})
-		eventually(t, "leadership", m.isLeader)
 		m.acquire("after")
-		m.stopAndCheckHistory(1)
+		m.wantHistory("(backed up) after") // the restored member then revokes that lease
+		equal(t, "files", len(m.stopAndCheckHistory(0)), 1)
 
+		name := filepath.Base(old.historyPath(0))
 		got, err := os.ReadFile(filepath.Join(dir, historyDir, "cluster-"+old.ClusterID(), name))
 		must(t, err)
 		equal(t, "the old file", string(got), string(want))
+	})
+}
+
+func TestUpgradeFromAHistoryOfCommands(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := start(t, tempDir(t), Options{})
+		m.acquire("in the snapshot")
+		must(t, m.snapshot(t.Context()))
+		m.acquire("in the log")
+		m.stop()
+		const name = "history-00000000000000000001.ndjson"
+		text := fmt.Sprintf(`{"lkactor":3,"cluster":%q}`+"\n"+`{"engine":{}}`+"\n", m.ClusterID())
+		checkpoint := fmt.Sprintf(`{"file":%q,"offset":%d,"applied":5}`, name, len(text))
+		dir := filepath.Join(m.dir, historyDir)
+		must(t, diskImage{name: []byte(text), "synced.json": []byte(checkpoint)}.writeTo(dir))
+
+		m = start(t, m.dir, Options{History: true})
+		m.acquire("after")
+		m.wantHistory("gap (in the snapshot) in the log after", "skipped 1 history file of commands")
+		time.Sleep(time.Minute)
+		recent := m.search(access.Local(), &pb.ReadHistoryRequest{From: timestamppb.Now()})
+		equal(t, "warnings about a later period", len(recent.Warnings), 0)
+		m.stopAndCheckHistory(0)
+		kept, err := os.ReadFile(filepath.Join(dir, name))
+		must(t, err)
+		equal(t, "the old file", string(kept), text)
 	})
 }

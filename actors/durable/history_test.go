@@ -2,10 +2,8 @@ package durable
 
 import (
 	"bytes"
-	"errors"
+	"cmp"
 	"fmt"
-	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -17,72 +15,18 @@ import (
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/history"
-	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// replayHistory replays each history file by itself. It checks that there is a gap between each
-// file and the next, since these tests have no other reason to start a new file. It returns the
-// final state and the number of files. The visit function may be nil.
-func replayHistory(
-	t testing.TB, dir string, visit func(*pb.Command, *pb.Response, []*pb.Event),
-) (*machine.Machine, int) {
-	t.Helper()
-	paths, err := history.List(filepath.Join(dir, historyDir))
-	must(t, err)
-	for i, name := range paths {
-		paths[i] = filepath.Join(dir, historyDir, strings.TrimSuffix(name, history.CompressedSuffix))
-	}
-	paths = slices.Compact(paths)
-
-	var last *machine.Machine
-	for _, path := range paths {
-		data, err := os.ReadFile(path)
-		if errors.Is(err, fs.ErrNotExist) {
-			data, err = os.ReadFile(path + history.CompressedSuffix)
-		}
-		must(t, err)
-		r, state, err := history.NewReader(bytes.NewReader(data), path)
-		must(t, err)
-		first := state.Stats().Applied + 1
-		if last != nil && first <= last.Stats().Applied+1 {
-			t.Errorf("%s starts at command %d, but the previous file ends at %d", path, first, last.Stats().Applied)
-		}
-		for cmd, err := r.Next(); err != io.EOF; cmd, err = r.Next() {
-			must(t, err)
-			resp, events := state.ApplyWithEvents(cmd)
-			if visit != nil {
-				visit(cmd, resp, events)
-			}
-		}
-		last = state
-	}
-	if last == nil {
-		t.Fatalf("%s has no history", dir)
-	}
-	return last, len(paths)
-}
-
-// stopAndCheckHistory checks that replaying the history reproduces the member's final state. The
-// state includes the number of commands, so the check detects a lost or duplicated command.
-func (m *testMember) stopAndCheckHistory(wantFiles int) {
-	m.t.Helper()
-	m.Journal.Stop()
-	want := canonical(m.records())
-	m.stop()
-	state, n := replayHistory(m.t, m.dir, nil)
-	equal(m.t, "history files", n, wantFiles)
-	equal(m.t, "history matches the state", canonicalState(m.t, state) == want, true)
-}
-
-// sendRandom sends the requests among commands and returns a transcript of the logged ones. The
-// sessions map translates the generator's session IDs to the engine's.
-func (m *testMember) sendRandom(commands []*pb.Command, sessions map[string]string) (transcript []string) {
+// sendRandom sends the requests among commands. The sessions map translates the generator's session
+// IDs to the engine's.
+func (m *testMember) sendRandom(commands []*pb.Command, sessions map[string]string) {
 	for i, cmd := range commands {
 		if i > 0 {
 			gap := time.Duration(cmd.Time - commands[i-1].Time)
@@ -102,7 +46,6 @@ func (m *testMember) sendRandom(commands []*pb.Command, sessions map[string]stri
 		}
 		synctest.Wait()
 
-		before := m.applied()
 		replies := make(chan *pb.Response, 1)
 		user := access.Local()
 		user.Name = cmd.User
@@ -113,14 +56,10 @@ func (m *testMember) sendRandom(commands []*pb.Command, sessions map[string]stri
 		if open := resp.GetOpenSession(); open != nil {
 			sessions[cmd.NewSessionId] = open.SessionId
 		}
-		if m.applied() > before {
-			transcript = append(transcript, fmt.Sprintln(cmd.User, req, resp))
-		}
 	}
-	return transcript
 }
 
-func TestE3_ReplayReproducesResponsesAndEvents(t *testing.T) {
+func TestE3_HistoryHasTheEventsOfWatch(t *testing.T) {
 	t.Parallel()
 	for seed, profile := range sized(randomlog.LiveProfiles[:2], randomlog.LiveProfiles) {
 		runBubble(t, profile.Name, func(t *testing.T) {
@@ -134,34 +73,72 @@ func TestE3_ReplayReproducesResponsesAndEvents(t *testing.T) {
 			revision := m.records()[0].GetEngine().Revision
 			m.stop()
 
-			m = start(t, m.dir, Options{History: true})
+			m = start(t, m.dir, Options{History: true, HistoryFileBytes: 4 << 10})
 			eventually(t, "leadership", m.isLeader)
-			want := m.sendRandom(commands[split:], sessions)
+			m.sendRandom(commands[split:], sessions)
 			var events []*pb.Event
 			for after := revision; after < m.records()[0].GetEngine().Revision; {
 				page := m.do(&pb.ListEventsRequest{AfterRevision: new(after)}).GetListEvents()
 				events = append(events, page.Events...)
 				after = page.Revision
 			}
-			m.stopAndCheckHistory(1)
-			if len(want) < 20 || len(events) < 20 {
-				t.Fatalf("the workload produced only %d responses and %d events", len(want), len(events))
+			found := m.searchAll()
+			chapters := m.stopAndCheckHistory(0)
+			if len(chapters) < 2 || len(events) < 20 {
+				t.Fatalf("the workload produced only %d files and %d events", len(chapters), len(events))
 			}
 
-			var got []string
-			var gotEvents []*pb.Event
-			replayHistory(t, m.dir, func(cmd *pb.Command, resp *pb.Response, events []*pb.Event) {
-				if resp != nil {
-					got = append(got, fmt.Sprintln(cmd.User, cmd.GetRequest(), resp))
+			var recorded, watched []*pb.Event
+			for _, c := range chapters {
+				recorded = append(recorded, c.events...)
+			}
+			must(t, compareEvents(found.Events, slices.Concat(chapters[0].repeated, recorded)))
+			for _, e := range recorded {
+				if e.Revision > revision { // a lease may have expired between the snapshot and the first stop
+					watched = append(watched, asWatched(e))
 				}
-				gotEvents = append(gotEvents, events...)
-			})
-			// A lease may have expired between the snapshot and the first stop.
-			gotEvents = slices.DeleteFunc(gotEvents, func(e *pb.Event) bool { return e.Revision <= revision })
-			equal(t, "responses", fmt.Sprint(got), fmt.Sprint(want))
-			equal(t, "events", fmt.Sprint(gotEvents), fmt.Sprint(events))
+			}
+			for _, e := range events {
+				e.Time = timestamppb.New(e.Time.AsTime().Truncate(time.Microsecond))
+			}
+			must(t, compareEvents(watched, events))
 		})
 	}
+}
+
+// asWatched returns e without the fields that only the history has.
+func asWatched(e *pb.Event) *pb.Event {
+	return &pb.Event{
+		Revision: e.Revision, Type: e.Type, Time: e.Time, Lock: e.Lock, Session: e.Session, Mode: e.Mode, Token: e.Token,
+		Slot: e.Slot, Cause: e.Cause, User: e.User, Cycle: e.Cycle, Key: e.Key, AcceptedToken: e.AcceptedToken,
+	}
+}
+
+// This is the control for the checks of the history.
+func TestHistoryChecksDetectDamage(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := start(t, tempDir(t), Options{History: true, HistoryFileBytes: 1000})
+		for range 10 {
+			m.acquire("L")
+			synctest.Wait()
+		}
+		state := m.records()
+		intact := m.stopAndCheckHistory(0)
+		for want, damage := range map[string]func(first, last *chapter){
+			"it follows revision":    func(c, _ *chapter) { c.events = slices.Insert(c.events, 1, c.events[0]) },
+			"begins with":            func(c, _ *chapter) { c.events = c.events[1:] },
+			"repeats":                func(_, c *chapter) { slices.Reverse(c.repeated) },
+			"but the state is":       func(_, c *chapter) { c.events = c.events[:len(c.events)-1] },
+			"overlaps what precedes": func(c, _ *chapter) { c.last++ },
+			"differs from":           func(c, _ *chapter) { c.events[0].Session.Name = "other" },
+		} {
+			chapters := readChapters(t, m.dir)
+			damage(chapters[0], chapters[len(chapters)-1])
+			_, err := checkHistory(chapters, state)
+			wantError(t, cmp.Or(err, compareHistories(slices.Concat(intact, chapters))), want)
+		}
+	})
 }
 
 func TestE3_NewFileOnlyAfterGap(t *testing.T) {
@@ -186,7 +163,7 @@ func TestE3_NewFileOnlyAfterGap(t *testing.T) {
 			must(t, m.snapshot(t.Context()))
 		}
 		if run.history {
-			m.stopAndCheckHistory(run.files)
+			equal(t, "files", len(m.stopAndCheckHistory(run.files-1)), run.files)
 		}
 		m.stop()
 	}
@@ -209,8 +186,9 @@ func TestE3_NewFileAfterInstalledSnapshot(t *testing.T) {
 		c.converge()
 		leader.acquire("L")
 		c.converge()
-		follower.stopAndCheckHistory(2)
-		leader.stopAndCheckHistory(1)
+		chapters := slices.Concat(follower.stopAndCheckHistory(1), leader.stopAndCheckHistory(0))
+		equal(t, "files", len(chapters), 3)
+		must(t, compareHistories(chapters))
 	})
 }
 
@@ -248,26 +226,41 @@ func TestHistoryFollowsItsOptions(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		dir := tempDir(t)
-		files := func(o Options) []string {
+		files := func(o Options) []history.File {
 			m := start(t, dir, o)
-			keepAlive := &pb.KeepAliveRequest{SessionId: m.openSession()}
 			for range 50 {
-				m.do(keepAlive)
+				m.openSession()
 				synctest.Wait()
 			}
 			m.stop()
-			names, err := history.List(filepath.Join(dir, historyDir))
-			must(t, err)
-			newest, err := os.ReadFile(filepath.Join(dir, historyDir, names[len(names)-1]))
-			must(t, err)
-			equal(t, "the file names its cluster", bytes.Contains(newest, []byte(m.ClusterID())), true)
+			names, texts := historyTexts(t, dir)
+			equal(t, "the file names its cluster", strings.Contains(texts[len(texts)-1], m.ClusterID()), true)
 			return names
 		}
 		if names := files(Options{History: true, HistoryFileBytes: 1000}); len(names) < 3 {
 			t.Errorf("got the files %v, want several", names)
 		}
-		if names := files(Options{History: true, HistoryMaxBytes: 1000}); len(names) != 1 {
+		if names := files(Options{History: true, HistoryMaxBytes: 200}); len(names) != 1 {
 			t.Errorf("got the files %v, want only the newest", names)
 		}
+	})
+}
+
+func TestE3_KeepAlivesLeaveOnlyAMarkEachMinute(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := start(t, tempDir(t), Options{History: true})
+		keepAlive := &pb.KeepAliveRequest{SessionId: m.openSession()}
+		countLines := func() int {
+			synctest.Wait()
+			_, texts := historyTexts(t, m.dir)
+			return strings.Count(texts[0], "\n")
+		}
+		before := countLines()
+		for range 60 {
+			time.Sleep(3 * time.Second)
+			m.do(keepAlive)
+		}
+		equal(t, "lines in 3 minutes", countLines()-before, 3)
 	})
 }

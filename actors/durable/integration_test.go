@@ -135,7 +135,9 @@ func TestStalledBackupBlocksNothing(t *testing.T) {
 		must(t, err)
 		got, err := apply.ReadBackup(r, 1)
 		must(t, err)
-		equal(t, "backup has the state at its start", canonicalState(t, got.State) == canonicalState(t, want.State), true)
+		gotState := canonical(readRecords(t, got.State.Snapshot()))
+		wantState := canonical(readRecords(t, want.State.Snapshot()))
+		equal(t, "backup has the state at its start", gotState == wantState, true)
 	})
 }
 

@@ -60,7 +60,7 @@ func (r report) print() {
 func runChild(t *testing.T, configJSON string) {
 	var config childConfig
 	must(t, json.Unmarshal([]byte(configJSON), &config))
-	o := Options{Member: config.Member, History: true, snapshotBytes: 256 << 10}
+	o := Options{Member: config.Member, History: true, HistoryFileBytes: 256 << 10, snapshotBytes: 256 << 10}
 	if config.Members != nil {
 		o.Cluster = &Cluster{Members: config.Members, Timeout: 150 * time.Millisecond}
 	}
@@ -74,9 +74,11 @@ func runChild(t *testing.T, configJSON string) {
 	}
 	if config.Jobs == 0 {
 		m.Journal.Stop()
-		state, n := replayHistory(t, m.dir, nil)
-		equal(t, "history matches the state", canonicalState(t, state) == canonical(m.records()), true)
-		equal(t, "a single server's history has a gap", o.Cluster == nil && n > 1, false)
+		state := m.records()
+		m.stop()
+		gaps, err := checkHistory(readChapters(t, m.dir), state)
+		must(t, err)
+		equal(t, "a single server's history has a gap", o.Cluster == nil && gaps > 0, false)
 	}
 	m.stop()
 	if !t.Failed() {

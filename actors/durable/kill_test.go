@@ -19,6 +19,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 var (
@@ -33,7 +35,7 @@ var (
 func killRounds() int { return cmp.Or(*kills, sized(3, 30)) }
 
 // One, two and all members are killed under load. Nothing acknowledged is lost and no token
-// repeats. All members end with the same state, and replaying their histories reproduces it.
+// repeats. All members end with the same state, and their histories agree and add up to it.
 func TestKillUnderLoad(t *testing.T) {
 	if config := os.Getenv(childEnv); config != "" {
 		runChild(t, config)
@@ -57,6 +59,7 @@ func TestKillUnderLoad(t *testing.T) {
 			k.checkAcknowledged() // logs a command, which starts a history file after a snapshot
 			k.converge()
 			k.stop()
+			k.checkHistories()
 			t.Logf("%d grants", k.grantCount())
 		})
 	}
@@ -162,7 +165,7 @@ func (k *killer) record(r report) {
 	if r.Granted == "" {
 		return
 	}
-	grant := fmt.Sprintf("token %d of %s", r.Token, r.Granted)
+	grant := describeGrant(r.Granted, r.Token)
 	if k.grants[grant] {
 		k.t.Errorf("%s was granted twice", grant)
 	}
@@ -216,6 +219,30 @@ func (k *killer) checkAcknowledged() {
 		}
 	}
 }
+
+// checkHistories compares the members' histories with each other, and a single server's with the
+// grants that it has acknowledged.
+func (k *killer) checkHistories() {
+	var chapters []*chapter
+	for _, name := range k.names {
+		chapters = append(chapters, readChapters(k.t, filepath.Join(k.config.Dir, name))...)
+	}
+	must(k.t, compareHistories(chapters))
+	if len(k.names) > 1 {
+		return // all members may have a gap at the same place
+	}
+	missing := maps.Clone(k.grants)
+	for _, c := range chapters {
+		for _, e := range c.events {
+			if e.Type == pb.EventType_EVENT_TYPE_GRANTED {
+				delete(missing, describeGrant(e.Lock, e.Token))
+			}
+		}
+	}
+	equal(k.t, "grants that the history lacks", len(missing), 0)
+}
+
+func describeGrant(lock string, token int64) string { return fmt.Sprintf("token %d of %s", token, lock) }
 
 func (k *killer) converge() {
 	eventually(k.t, "equal states", func() bool {

@@ -106,6 +106,7 @@ func (f *fleet) start(name string) {
 		cluster.Join = true
 	}
 	o := Options{Member: name, Cluster: cluster, History: true, disk: disk.sync, snapshotBytes: f.snapshotBytes}
+	o.HistoryFileBytes = 16 << 10
 	j, err := Open(disk.dir, o)
 	if err != nil {
 		f.trace.failf("a member cannot start: %v", err)

@@ -200,7 +200,7 @@ func (s *simulation) haveEqualStates() bool {
 	return len(states) == 1
 }
 
-// checkDirectories stops the members, verifies their directories and replays their histories.
+// checkDirectories stops the members, and verifies their directories and their histories.
 func (s *simulation) checkDirectories() {
 	// A member that has just installed a snapshot starts a history file with the next command. So
 	// there must be a command after the last late message and the last stalled write.
@@ -210,20 +210,32 @@ func (s *simulation) checkDirectories() {
 		return
 	}
 	members := s.fleet.running()
+	var all []*chapter
+	for _, m := range members {
+		found := splitAtGaps("the search through "+m.Member(), m.searchAll().Events)
+		if _, err := addUp(found); err != nil {
+			s.trace.failf("wrong history: %v", err)
+		}
+		all = append(all, found...)
+	}
 	for _, m := range members {
 		m.parts.cancel() // so that the leader does not transfer its leadership
 	}
 	for _, m := range members {
 		m.Journal.Stop()
-		want := canonical(m.records())
+		state := m.records()
 		s.fleet.stop(m)
 		if _, err := Verify(m.dir, nil); err != nil {
 			s.trace.failf("invalid directory: %v", err)
 		}
-		state, _ := replayHistory(s.t, m.dir, nil)
-		if got := canonicalState(s.t, state); got != want {
-			s.trace.failf("wrong history: that of %s leads to\n%s\nbut its state is\n%s", m.Member(), got, want)
+		chapters := readChapters(s.t, m.dir)
+		if _, err := checkHistory(chapters, state); err != nil {
+			s.trace.failf("wrong history of %s: %v", m.Member(), err)
 		}
+		all = append(all, chapters...)
+	}
+	if err := compareHistories(all); err != nil {
+		s.trace.failf("wrong history: %v", err)
 	}
 }
 
