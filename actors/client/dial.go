@@ -84,7 +84,7 @@ func Dial(ctx context.Context, cfg Config) (*Client, error) {
 }
 
 // DialAnyMember is for the lkactor command. It is like [Dial], but settles for a member without a
-// leader. Such a member delays its answer, so one that has a leader is still preferred.
+// leader. Such a member delays its answer, so the next one is preferred if it has a leader.
 func DialAnyMember(ctx context.Context, cfg Config) (*Client, error) {
 	cfg.anyMember = true
 	return Dial(ctx, cfg)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -102,6 +103,34 @@ func TestResultOfDial(t *testing.T) {
 				if err == nil {
 					wantResult(t, getLock(within(t, time.Second), c), nil)
 					wantResult(t, c.Close(), nil)
+				}
+			})
+		})
+	}
+}
+
+// Each letter stands for a member. It has a leader, has none, or refuses connections.
+func TestDialAnyMemberPrefersOneWithALeader(t *testing.T) {
+	const leaderWait = 3 * time.Second // before a member says that it has none
+	for members, want := range map[string]int{"lnl": 0, "nll": 1, "cll": 1, "nnn": 0, "ccn": 2} {
+		t.Run(members, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFakeCluster(t, len(members))
+				f.cfg.anyMember = true
+				for i, m := range f.members {
+					m.down.Store(members[i] == 'c')
+					if members[i] != 'n' {
+						continue
+					}
+					m.on(anyRPC, func(w http.ResponseWriter, r *http.Request) {
+						if sleep(r.Context(), leaderWait) {
+							noLeader(w, r)
+						}
+					})
+				}
+				c := f.connect(t)
+				if got := slices.Index(f.members, f.member(c.network.current.endpoint)); got != want {
+					t.Errorf("the client uses member %d, want %d", got, want)
 				}
 			})
 		})

@@ -1,46 +1,128 @@
 package server
 
 import (
-	"crypto/rand"
-	"encoding/hex"
 	"net"
+	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/durable"
+	"github.com/leasekeeper/lkactor/sequencer/access"
 )
+
+const readHistory = "AdminService/ReadHistory"
+
+// startWithHistory starts a single server in a bubble.
+func startWithHistory(t *testing.T, config Config) (*harness, *pipeListener) {
+	journal, err := durable.Open(t.TempDir(), durable.Options{Member: "a", History: true})
+	check(t, err)
+	t.Cleanup(func() { _ = journal.Close() })
+	config.Journal = journal
+	l := newPipeListener()
+	return startOn(t, l, config), l
+}
+
+// fillHistory records enough for several responses.
+func (h *harness) fillHistory() {
+	for range 20 {
+		opened := h.retry("OpenSession", `{"name": "job", "metadata": {"k": %q}}`, strings.Repeat("x", 4000))
+		id := opened.ok().get("sessionId")
+		h.call("Acquire", acquireJSON, id, 1, "L").ok(granted)
+		h.call("CloseSession", `{"sessionId": %q}`, id).ok()
+	}
+}
+
+// lastLine reads the rest of a stream.
+func lastLine(next func() reply) (last reply) {
+	for line := next(); line.body != ""; line = next() {
+		last = line
+	}
+	return last
+}
+
+func TestAnyRoleMayReadItsPartOfTheHistory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, _ := startWithHistory(t, Config{Authenticate: byRole})
+		h.as("user:team/").hold("team/a")
+		other := h.as("user HIDDEN")
+		const crafted = `{"name": "HIDDEN", "metadata": {"lock": "team/a", "type": "EVENT_TYPE_STALLED"}}`
+		id := other.call("OpenSession", crafted).ok().get("sessionId")
+		other.call("Acquire", acquireJSON, id, 1, `HIDDEN","lock":"team/a`).ok(granted)
+
+		if all := h.as("viewer").call(readHistory, `{}`).ok(); !strings.Contains(all.body, "HIDDEN") {
+			t.Errorf("a viewer of everything got %s", all.body)
+		}
+		for _, role := range []string{"viewer:team/", "user:team/", "admin:team/"} {
+			for req, findsHolder := range map[string]bool{
+				`{}`: true, `{"lock": "team/a"}`: true, `{"client": "holder"}`: true,
+				`{"client": "HIDDEN"}`: false, `{"problems": true}`: false,
+			} {
+				body := h.as(role).call(readHistory, "%s", req).ok().body
+				if strings.Contains(body, "HIDDEN") || strings.Contains(body, "holder") != findsHolder {
+					t.Errorf("%s asked for %s and got %s", role, req, body)
+				}
+			}
+			h.as(role).call(readHistory, `{"lock": "other"}`).fails("permission_denied", "PERMISSION_DENIED")
+		}
+		h.as("none").call(readHistory, `{}`).fails("permission_denied", "PERMISSION_DENIED")
+		h.as("unknown").call(readHistory, `{}`).has("code=unauthenticated")
+	})
+}
+
+func TestInMemoryServerHasNoHistory(t *testing.T) {
+	t.Parallel()
+	start(t, Config{}).call(readHistory, `{}`).fails("failed_precondition", "CLUSTER_STATE")
+}
+
+func TestHistoryEndsWhenTheRolesChange(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var key atomic.Value
+		h, _ := startWithHistory(t, Config{Authenticate: func(*http.Request) (*access.User, error) {
+			user, err := byRole(&http.Request{Header: http.Header{"Authorization": {key.Load().(string)}}})
+			if err == nil {
+				user.Name = "maria"
+			}
+			return user, err
+		}})
+		key.Store("user")
+		h.fillHistory()
+		for later, want := range map[string]string{
+			"user": "", "user:team/": "REASON_PERMISSION_DENIED", "removed": "REASON_UNAUTHENTICATED",
+		} {
+			key.Store("user")
+			next := h.stream(readHistory, `{}`)
+			next().ok()
+			key.Store(later)
+			time.Sleep(2 * readTimeout) // a search may take longer than reading a request
+			last := lastLine(next)
+			isComplete := strings.Contains(last.body, `"position"`)
+			if isComplete != (want == "") || !strings.Contains(last.body, want) {
+				t.Errorf("after a change to %q, the stream ended with %.200s, want %q", later, last.body, want)
+			}
+		}
+	})
+}
 
 func TestStalledViewerDoesNotBlockTheHistoryForOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		journal, err := durable.Open(t.TempDir(), durable.Options{Member: "a", History: true})
-		check(t, err)
-		t.Cleanup(func() { _ = journal.Close() })
-		l := newPipeListener()
-		h := startOn(t, l, Config{Authenticate: byRole, Journal: journal})
-		// Random names compress badly, so the file takes more than one message.
-		for range 200 {
-			name := make([]byte, 500)
-			rand.Read(name)
-			h.as("user").open(hex.EncodeToString(name))
-		}
-		synctest.Wait()
+		h, l := startWithHistory(t, Config{Authenticate: byRole})
+		h.as("user").fillHistory()
 
-		const read = `{"member": "a", "firstCommand": 1}`
-		call := rawCall("viewer stalled", "ReadHistory", len(read), read)
+		call := rawCall("viewer stalled", "ReadHistory", len(`{}`), `{}`)
 		var stalled []net.Conn
 		for range 4 {
 			stalled = append(stalled, l.send(strings.Replace(call, "LockService", "AdminService", 1)))
 		}
 		time.Sleep(time.Second)
-		h.as("viewer").call("AdminService/ListHistory", `{}`).ok("files.0.member=a")
-		h.as("viewer").call("AdminService/ReadHistory", read).ok()
-		h.as("viewer stalled").call("AdminService/ListHistory", `{}`).exceeds("history_calls")
-		h.as("viewer stalled").call("AdminService/ReadHistory", read).exceeds("history_calls")
+		h.as("viewer").call(readHistory, `{}`).ok()
+		h.as("viewer stalled").call(readHistory, `{}`).exceeds("history_calls")
 
+		// A client that leaves ends its search.
 		stalled[0].Close()
 		synctest.Wait()
-		h.as("viewer stalled").call("AdminService/ReadHistory", read).ok()
+		h.as("viewer stalled").call(readHistory, `{}`).ok()
 	})
 }
