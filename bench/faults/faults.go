@@ -206,7 +206,7 @@ func (t *testbed) fillDisk(ctx context.Context, m *harness.Member) error {
 	// The member may free enough space to continue, so keep the disk full.
 	filler := filepath.Join(m.Data, "filler")
 	defer os.Remove(filler)
-	err = t.writeUntil(ctx, m, ballast, func() bool {
+	err = t.writeUntil(ctx, m, func() bool {
 		f, err := os.OpenFile(filler, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 		if err == nil {
 			_, _ = f.WriteString(ballast) // fails once the disk is full
@@ -249,14 +249,14 @@ func (t *testbed) missSnapshot(ctx context.Context, m *harness.Member) error {
 		return err
 	}
 	want := countSnapshots() + 2*(len(t.Members)-1)
-	return t.writeUntil(ctx, m, ballast, func() bool { return countSnapshots() >= want })
+	return t.writeUntil(ctx, m, func() bool { return countSnapshots() >= want })
 }
 
 var ballast = strings.Repeat("x", 64<<10)
 
-// writeUntil stores value repeatedly, which grows the log, until done returns true. It sends no
+// writeUntil stores ballast repeatedly, which grows the log, until done returns true. It sends no
 // requests to the failing member.
-func (t *testbed) writeUntil(ctx context.Context, failing *harness.Member, value string, done func() bool) error {
+func (t *testbed) writeUntil(ctx context.Context, failing *harness.Member, done func() bool) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*harness.Timeout)
 	defer cancel()
 	c, err := client.Dial(ctx, client.Config{Endpoints: []string{t.other(failing).Endpoint}})
@@ -266,7 +266,7 @@ func (t *testbed) writeUntil(ctx context.Context, failing *harness.Member, value
 	defer c.Close()
 	return c.WithLock(ctx, "ballast", func(ctx context.Context, l *client.Lease) error {
 		for !done() {
-			err := c.Write(ctx, l.Lock(), key, value, l.Token())
+			err := c.Write(ctx, l.Lock(), key, ballast, l.Token())
 			if err != nil && !errors.Is(err, client.ErrOutcomeUnknown) {
 				return fmt.Errorf("growing the log: %w", err)
 			}

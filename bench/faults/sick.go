@@ -9,9 +9,9 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"strings"
 	"syscall"
 
+	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/bench/internal/harness"
 )
 
@@ -50,15 +50,20 @@ func (t *testbed) stallHistory(ctx context.Context, m *harness.Member) error {
 		return err
 	}
 
-	// It then buffers commands up to a limit. Control characters reach that limit soonest, because
-	// each takes six bytes in JSON.
-	value := strings.Repeat("\x01", len(ballast))
+	// It then buffers events up to a limit.
+	ctx, cancel := context.WithTimeout(ctx, 3*harness.Timeout)
+	defer cancel()
+	c, err := client.Dial(ctx, client.Config{Endpoints: []string{t.other(m).Endpoint}})
+	if err != nil {
+		return err
+	}
+	defer c.Close()
 	before, err := t.Status(ctx, m)
 	if err != nil {
 		return err
 	}
 	dropped := func() bool { return t.hasDroppedHistory(ctx, m) }
-	if err := t.writeUntil(ctx, m, value, dropped); err != nil {
+	if err := harness.GrowHistory(ctx, c, dropped); err != nil {
 		return err
 	}
 	after, err := t.Status(ctx, m)
