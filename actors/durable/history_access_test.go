@@ -51,11 +51,13 @@ func (s *spy) acquire(lock string) *pb.Response {
 	return s.as(s.user, acquireRequest(s.id, s.seq, lock))
 }
 
-// mixTeams makes every kind of event. Whatever a user with a role on "team/" must not see has the word
-// HIDDEN. It returns the ID of a session that the user must not see.
+// mixTeams makes every kind of event. Whatever a user with a role on "team/" must not see has the
+// word HIDDEN. It returns the ID of a session that the user must not see.
 func mixTeams(m *testMember) (hiddenID string) {
 	hidden := m.newSpy("HIDDEN user", `HIDDEN","lock":"team/a`, "HIDDEN host")
-	for _, lock := range []string{"HIDDEN", `HIDDEN","lock":"team/a`, `HIDDEN\`, "HIDDEN/team/a", "teamHIDDEN", `team\/HIDDEN`} {
+	for _, lock := range []string{
+		"HIDDEN", `HIDDEN","lock":"team/a`, `HIDDEN\`, "HIDDEN/team/a", "teamHIDDEN", `team\/HIDDEN`,
+	} {
 		token := hidden.acquire(lock).GetAcquire().GetLease().GetToken()
 		m.as(hidden.user, &pb.WriteRequest{Lock: lock, Key: "team/a", Value: "v", Token: token})
 	}

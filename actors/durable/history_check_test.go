@@ -76,8 +76,8 @@ func readChapters(t testing.TB, dir string) (chapters []*chapter) {
 	return chapters
 }
 
-// splitAtGaps returns the chapters of a search for everything. They omit the commands next to a gap,
-// whose events may be incomplete, from their range.
+// splitAtGaps returns the chapters of a search for everything. They omit the commands next to a
+// gap, whose events may be incomplete, from their range.
 func splitAtGaps(name string, events []*pb.Event) (chapters []*chapter) {
 	var c *chapter
 	for _, e := range events {
@@ -180,8 +180,8 @@ func (l *ledger) String() string {
 	return text.String()
 }
 
-// addUp applies all events. It checks that each revision occurs once, and that a chapter repeats the
-// state that the previous one adds up to, unless there is a gap between them.
+// addUp applies all events. It checks that each revision occurs once, and that a chapter repeats
+// the state that the previous one adds up to, unless there is a gap between them.
 func addUp(chapters []*chapter) (*ledger, error) {
 	l := newLedger(nil)
 	for i, c := range chapters {
@@ -264,7 +264,8 @@ func ledgerOf(state []*pb.SnapshotRecord) *ledger {
 	return l
 }
 
-// compareHistories checks that any two chapters have the same events for the commands that both have.
+// compareHistories checks that any two chapters have the same events for the commands that both
+// have.
 func compareHistories(chapters []*chapter) error {
 	for i, a := range chapters {
 		for _, b := range chapters[:i] {

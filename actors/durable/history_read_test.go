@@ -43,8 +43,8 @@ func describe(found *pb.ReadHistoryResponse) string {
 	return strings.Join(words, " ")
 }
 
-// wantHistory searches for everything. It checks the result as describe returns it, and a part of each
-// warning.
+// wantHistory searches for everything. It checks the result as describe returns it, and a part of
+// each warning.
 func (m *testMember) wantHistory(want string, warnings ...string) {
 	m.t.Helper()
 	found := m.searchAll()
@@ -59,8 +59,8 @@ func (m *testMember) wantHistory(want string, warnings ...string) {
 	}
 }
 
-// skipOnB runs during while b is down. Then b catches up from a snapshot, so it has no history of that
-// time, and a grants the lock "after". Member a must be the leader.
+// skipOnB runs during while b is down. Then b catches up from a snapshot, so it has no history of
+// that time, and a grants the lock "after". Member a must be the leader.
 func (c *cluster) skipOnB(during func()) {
 	a := c.members["a"]
 	c.converge()
@@ -77,8 +77,8 @@ func (c *cluster) skipOnB(during func()) {
 	synctest.Wait()
 }
 
-// newClusterWithGap returns a cluster that has granted "before", "during" and "after". Member b has no
-// history of the second.
+// newClusterWithGap returns a cluster that has granted "before", "during" and "after". Member b has
+// no history of the second.
 func newClusterWithGap(t *testing.T) (_ *cluster, a, b, c *testMember) {
 	all := newCluster(t, Options{History: true})
 	a = all.lead("a")
@@ -106,7 +106,8 @@ func TestAnyMemberServesTheWholeHistoryWithoutValues(t *testing.T) {
 			m.wantHistory("before during after")
 			must(t, compareEvents(m.searchAll().Events, a.searchAll().Events))
 			_, texts := historyTexts(t, m.dir)
-			if text := strings.Join(texts, ""); strings.Contains(text, "SECRET") || !strings.Contains(text, "WRITE_ACCEPTED") {
+			text := strings.Join(texts, "")
+			if strings.Contains(text, "SECRET") || !strings.Contains(text, "WRITE_ACCEPTED") {
 				t.Errorf("the files of %s have a value, or no write:\n%s", m.Member(), text)
 			}
 		}

@@ -242,7 +242,9 @@ func (k *killer) checkHistories() {
 	equal(k.t, "grants that the history lacks", len(missing), 0)
 }
 
-func describeGrant(lock string, token int64) string { return fmt.Sprintf("token %d of %s", token, lock) }
+func describeGrant(lock string, token int64) string {
+	return fmt.Sprintf("token %d of %s", token, lock)
+}
 
 func (k *killer) converge() {
 	eventually(k.t, "equal states", func() bool {

@@ -60,7 +60,8 @@ func testRule(t *testing.T, h *harness, method protoreflect.MethodDescriptor, re
 	path := string(method.Parent().Name()) + "/" + name
 	field := strings.ToLower(name[:1]) + name[1:]
 	canBeBatched := new(pb.Request).ProtoReflect().Descriptor().Fields().ByJSONName(field) != nil
-	if method.Input().Fields().ByName("lock") != nil {
+	// The lock of ReadHistory is an optional filter, which has its own test.
+	if method.Input().Fields().ByName("lock") != nil && name != "ReadHistory" {
 		body = `{"lock": "team/L"}`
 	}
 	h.call(path, "%s", body).fails("unauthenticated", "UNAUTHENTICATED")

@@ -171,7 +171,8 @@ func TestOldFormatIsLeftAloneAndDeletedFirst(t *testing.T) {
 		current := []string{fileName(3) + history.CompressedSuffix, fileName(9)}
 		for kept := 2; kept >= 0; kept-- {
 			const fileBytes = 5000
-			r := Open(dir, Config{Cluster: "test", FileBytes: fileBytes, TotalBytes: int64(fileBytes + 500 + kept*oldBytes)})
+			total := int64(fileBytes + 500 + kept*oldBytes)
+			r := Open(dir, Config{Cluster: "test", FileBytes: fileBytes, TotalBytes: total})
 			synctest.Wait()
 			r.Close()
 			wantNames(t, dir, slices.Concat(oldNames[2-kept:], current)...)
