@@ -124,7 +124,7 @@ func TestV01HistoryIsAGapAfterAnUpgrade(t *testing.T) {
 	for _, explain := range []string{"lkactor explain ", "lkactor explain data "} {
 		sh.await(explain+"--lock idle", "with token 103")
 		sh.run(explain+"--lock exports --at now", 0, `held by "etl" on worker-1 .*token 102.*\n  1. "report".*\n  2. "mail"`)
-		sh.run(explain+"--problems --from 2000-01-01", 0, `(?s)the history has a gap until .*skipped 1 history file of commands`)
+		sh.run(explain+"--problems --from 2000-01-01", 0, `(?s)the history has a gap before this time.*skipped 1 history file of commands`)
 		sh.run(explain+"--at 2000-01-01", 1, "skipped 1 history file of commands")
 	}
 	server.stop()

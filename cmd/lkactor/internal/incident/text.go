@@ -24,6 +24,10 @@ func (f *explainFlags) writeState(cmd *cobra.Command, log *trace.Log, w io.Write
 		if e.Lock == f.lock {
 			sawLock = true
 		}
+		if e.IsOutage() && isBefore(e.Start(), f.to) && isAfter(e.At, f.to) {
+			warning := fmt.Sprintf("the service may have been down at that time: at %s, %s", e.At, e.Text)
+			log.Warnings = append(log.Warnings, warning)
+		}
 		// The snapshot after a gap has leases that were granted before it, so stop for good.
 		if isAfter(e.At, f.to) {
 			passed = true
@@ -120,7 +124,7 @@ func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writ
 	}
 
 	err := f.each(cmd, log, func(e *trace.Event) error {
-		selected := !isAfter(e.At, f.to) && e.Involves(f.lock, f.client)
+		selected := !isAfter(e.Start(), f.to) && (e.Involves(f.lock, f.client) || f.problems && e.IsOutage())
 		if selected {
 			waits.Add(e)
 		}
@@ -196,6 +200,9 @@ func (f *explainFlags) printConclusion(
 		finding := "No problems found"
 		if summary.HasOutages() {
 			finding = "No other problems found"
+		}
+		if summary.HasGaps() {
+			finding += " outside the gaps"
 		}
 		text = f.qualify(log, finding, "")
 	}

@@ -36,3 +36,21 @@ func TestLossIgnoresWhatDidNotFollowIt(t *testing.T) {
 		t.Errorf("got\n%s", got)
 	}
 }
+
+func TestDeadlockThatTheUserMayNotSeeIsStillAProblem(t *testing.T) {
+	var summary Summary
+	h := newHistoryTracer(time.UTC, summary.Add)
+	for _, lock := range []string{"L", "M"} {
+		h.add(&pb.Event{
+			Type:    pb.EventType_EVENT_TYPE_REVOKED,
+			Cause:   pb.Cause_CAUSE_DEADLOCK_VICTIM,
+			Command: 1,
+			Time:    timestamppb.Now(),
+			Lock:    lock,
+			Session: &pb.SessionInfo{Id: "a", Name: "job", Age: 1},
+		})
+	}
+	if got := summary.String(); !summary.HasProblems() || !strings.Contains(got, " 1 deadlock\n") {
+		t.Errorf("got\n%s", got)
+	}
+}

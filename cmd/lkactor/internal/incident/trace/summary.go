@@ -46,15 +46,19 @@ func (s *Summary) Add(e *Event) {
 		s.problems = append(s.problems, e)
 	}
 	s.Events++
-	if e.Kind == Deadlock {
+	kind := e.Kind
+	if e.hiddenDeadlock {
+		kind = Deadlock
+	}
+	if kind == Deadlock {
 		// Each victim has its own event, but all victims of one acquire count as one deadlock.
 		if e.Position == s.deadlock {
 			return
 		}
 		s.deadlock = e.Position
 	}
-	if e.Operation > 0 { // a snapshot repeats earlier grants
-		s.counts[e.Kind]++
+	if e.Operation > 0 || kind == Gap { // a snapshot repeats earlier grants
+		s.counts[kind]++
 	}
 }
 
@@ -63,6 +67,9 @@ func (s *Summary) HasProblems() bool { return len(s.problems) > 0 }
 
 // HasOutages reports whether any event was a change of leader or a stall.
 func (s *Summary) HasOutages() bool { return s.counts[LeaderChanged]+s.counts[Stalled] > 0 }
+
+// HasGaps reports whether any event was a gap.
+func (s *Summary) HasGaps() bool { return s.counts[Gap] > 0 }
 
 // Scope returns a line such as "13 events, 3 clients, 1 lock, from 0 to 56".
 func (s *Summary) Scope() string {
