@@ -400,3 +400,28 @@ func TestStateInTheMillisecondInWhichAFileBegins(t *testing.T) {
 		t.Errorf("got %v, want the lease", got.Events)
 	}
 }
+
+func TestSearchGoesOnAfterAMemberThatLags(t *testing.T) {
+	s, members, dirs := newService(t, 2)
+	id := s.open("u", "job", time.Hour)
+	must(t, members[0].Stop())
+	s.lock(id, "only on the other member")
+	otherEnd := s.Mark()
+	must(t, members[1].Stop())
+	s.lock(id, "on neither")
+	members[0].Start()
+	s.lock(id, "only on the called member")
+	must(t, members[0].Stop())
+
+	called := source(t, dirs[0])
+	called.End = s.Mark()
+	called.Recording = called.Files[1].Name
+	other := source(t, dirs[1])
+	other.End = otherEnd
+	other.Recording = other.Files[0].Name
+	others := func() []*history.Source { return []*history.Source{other} }
+	got := run(t, history.Search{Source: called, Others: others}, new(pb.ReadHistoryRequest), access.Local())
+	if len(got.gaps()) != 1 || !strings.Contains(text(got.Events), "only on the called member") {
+		t.Errorf("want a gap and then the last grant, got end_is_lost=%t and\n%s", got.EndIsLost, text(got.Events))
+	}
+}
