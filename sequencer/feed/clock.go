@@ -39,8 +39,8 @@ func (c Clock) wall(at lease.Instant) *timestamppb.Timestamp {
 	return timestamppb.New(c.epoch.Add(sinceEpoch).Truncate(precision))
 }
 
-// Mark returns the event that says that the history is complete up to the clock's command. It has no
-// time before the first command.
+// Mark returns the event that says that the history is complete up to the clock's command. It has
+// no time before the first command.
 func (c Clock) Mark() *pb.Event {
 	return &pb.Event{Type: pb.EventType_EVENT_TYPE_PROGRESS, Command: c.applied, Time: c.wall(c.now)}
 }

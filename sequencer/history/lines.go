@@ -32,8 +32,9 @@ type head struct {
 	lock, session     []byte // the session is an ID
 }
 
-// parseHead reads the start of a line from AppendLine. It reports false for any other layout, and if
-// a name has an escape sequence. It never looks beyond the session's ID, so metadata cannot mislead it.
+// parseHead reads the start of a line from AppendLine. It reports false for any other layout, and
+// if a name has an escape sequence. It never looks beyond the session's ID, so metadata cannot
+// mislead it.
 func parseHead(text []byte) (h head, ok bool) {
 	rest := text
 	field := func(prefix string) []byte {

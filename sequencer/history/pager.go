@@ -33,7 +33,7 @@ type pager struct {
 
 	page     *pb.ReadHistoryResponse
 	pageSize int
-	sent     time.Time // when the latest response was
+	sent     time.Time // when the latest response was sent
 	stepSize int
 	resumed  time.Time // when the current step began
 }

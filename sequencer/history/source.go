@@ -35,11 +35,11 @@ func (s *Source) skip(hasBegun func(File) bool) {
 	}
 }
 
-// A position is the place in the history up to which a search has read. Members begin their files at
-// different commands, and a file may break off within one, so a position counts lines.
+// A position is the place in the history up to which a search has read. Members begin their files
+// at different commands, and a file may break off within one, so a position counts lines.
 type position struct {
 	complete uint64 // the last command of which all events have been read
-	lines    int    // of the next command that have been read
+	lines    int    // how many lines of the next command have been read
 	revision uint64 // the latest one, or 0
 	time     []byte // of the latest line, in RFC 3339
 }
@@ -62,7 +62,7 @@ func (p *position) hasPassed(c cursor) bool {
 	return c.command <= p.complete || c.command == p.complete+1 && c.lines <= p.lines
 }
 
-// moveTo moves p behind a line, which is at c.
+// moveTo moves p past a line, which is at c.
 func (p *position) moveTo(l *line, c cursor) {
 	p.complete = c.command - 1
 	p.lines = c.lines
@@ -74,7 +74,7 @@ func (p *position) moveTo(l *line, c cursor) {
 	p.time = append(p.time[:0], l.time...)
 }
 
-// timestamp returns the time of p, which may be nil, or nil if that is unknown.
+// timestamp returns the time of p. It returns nil if p is nil or its time is unknown.
 func (p *position) timestamp() *timestamppb.Timestamp {
 	if p == nil || len(p.time) == 0 {
 		return nil

@@ -66,9 +66,9 @@ func DescribeReason(reason pb.Reason) string {
 	return strings.ToLower(strings.ReplaceAll(name, "_", " "))
 }
 
-// A recentSet has the names that were added during the current file or the one before it, so the size
-// of a file bounds its own. Whatever is still in use is repeated at the start of each file. The zero
-// value is empty.
+// A recentSet has the names that were added during the current file or the one before it, so the
+// size of a file bounds its own. Whatever is still in use is repeated at the start of each file.
+// The zero value is empty.
 type recentSet struct{ current, previous map[string]bool }
 
 func (s *recentSet) add(name string) {

@@ -20,8 +20,8 @@ import (
 // Cluster is the ID in the header of each file.
 const Cluster = "test"
 
-// An Engine applies commands to a live machine, and records them as a member does. It is not safe for
-// concurrent use.
+// An Engine applies commands to a live machine, and records them as a member does. It is not safe
+// for concurrent use.
 type Engine struct {
 	machine *machine.Machine
 	feed    *feed.Feed
@@ -119,8 +119,8 @@ func (m *Member) EndFile() {
 	m.save(m.Compress)
 }
 
-// Stop saves the current file as it is, and records nothing until Start. It returns the member's first
-// error.
+// Stop saves the current file as it is, and records nothing until Start. It returns the member's
+// first error.
 func (m *Member) Stop() error {
 	m.save(false)
 	m.stopped = true

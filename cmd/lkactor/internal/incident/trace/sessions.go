@@ -7,9 +7,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// sessions gives the sessions of a history unique names: NAME#AGE if another one that is known to be
-// open has the same name. A search may leave out when a session opens and ends, so a session is also
-// known for as long as it holds or awaits a lock.
+// sessions gives the sessions of a history unique names: NAME#AGE if another one that is known to
+// be open has the same name. A search may leave out when a session opens and ends, so a session is
+// also known for as long as it holds or awaits a lock.
 type sessions struct {
 	byID  map[string]*session
 	names map[string]bool
