@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -26,11 +25,6 @@ type pager struct {
 	send func(*pb.ReadHistoryResponse) error
 	err  error
 
-	// These go into every response.
-	first, last *timestamppb.Timestamp
-	position    *position
-	endIsLost   bool
-
 	page     *pb.ReadHistoryResponse
 	pageSize int
 	sent     time.Time // when the latest response was sent
@@ -41,13 +35,6 @@ type pager struct {
 func newPager(ctx context.Context, pace func(time.Duration) error, send func(*pb.ReadHistoryResponse) error) *pager {
 	now := time.Now()
 	return &pager{ctx: ctx, pace: pace, send: send, page: new(pb.ReadHistoryResponse), sent: now, resumed: now}
-}
-
-// includeStart notes that the history begins at t or earlier.
-func (p *pager) includeStart(t time.Time) {
-	if !t.IsZero() && (p.first == nil || t.Before(p.first.AsTime())) {
-		p.first = timestamppb.New(t)
-	}
 }
 
 func (p *pager) warn(text string) {
@@ -102,10 +89,6 @@ func (p *pager) flush() {
 	if p.err != nil {
 		return
 	}
-	page.First = p.first
-	page.Last = p.last
-	page.Position = p.position.timestamp()
-	page.EndIsLost = p.endIsLost
 	p.err = p.send(page)
 	p.sent = time.Now()
 	p.resume()

@@ -309,8 +309,8 @@ func (x *BackupResponse) GetData() []byte {
 }
 
 // All fields are optional. The result has more than was asked for, namely what is needed to explain
-// it: the state from some time before from, a few minutes after to, and other events of the same
-// locks. It always has the outages, gaps and deadlocks. If it has the start of a lease or request, it
+// it: the state from some time before from, a few minutes after to, other events of the same locks,
+// and all outages, gaps, deadlocks and rejections. If it has the start of a lease or request, it
 // also has its end.
 type ReadHistoryRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -406,12 +406,12 @@ type ReadHistoryResponse struct {
 	Events []*Event `protobuf:"bytes,2,rep,name=events,proto3" json:"events,omitempty"`
 	// Why files, parts of files or members have been skipped.
 	Warnings []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	// When the history begins, and the time of the called member's latest command. Either may be unset.
+	// When the history begins, and the time of the called member's latest command, if they are known.
 	First *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=first,proto3" json:"first,omitempty"`
 	Last  *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=last,proto3" json:"last,omitempty"`
 	// The time up to which the history has been read.
 	Position *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=position,proto3" json:"position,omitempty"`
-	// In the last response: the history goes on after position, but that part is missing or unreadable.
+	// In the last response: the history goes on after position, but cannot be read.
 	EndIsLost     bool `protobuf:"varint,7,opt,name=end_is_lost,json=endIsLost,proto3" json:"end_is_lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -1191,7 +1191,7 @@ type Event struct {
 	Key           string `protobuf:"bytes,12,opt,name=key,proto3" json:"key,omitempty"`
 	AcceptedToken int64  `protobuf:"varint,13,opt,name=accepted_token,json=acceptedToken,proto3" json:"accepted_token,omitempty"`
 	// Only in ListProblems and the history, for an expiry that an outage of the service caused: the
-	// length of that outage, which may include up to 10 s before it in which the service was idle (A6).
+	// length of that outage, which may include up to 10 s of idle time before it (A6).
 	Outage *durationpb.Duration `protobuf:"bytes,14,opt,name=outage,proto3" json:"outage,omitempty"`
 	// The number of the command that caused the event. Commands count from 1, alike on all members.
 	// For a gap, it is the last command before it.

@@ -68,9 +68,9 @@ type AdminServiceClient interface {
 	// Backup streams the leader's state in the format that "lkactor restore" reads. The backup is
 	// complete only if the stream ends without an error.
 	Backup(context.Context, *pb.BackupRequest) (*connect.ServerStreamForClient[pb.BackupResponse], error)
-	// ReadHistory streams the recorded events that match and that the user may see, oldest first (E3).
-	// Any role may call it, and it needs no leader. The result is complete only if the stream ends
-	// without an error.
+	// ReadHistory streams the recorded events that match and that the user may see, oldest first
+	// (E3). Any role may call it, and it needs no leader. The result is complete only if the stream
+	// ends without an error.
 	ReadHistory(context.Context, *pb.ReadHistoryRequest) (*connect.ServerStreamForClient[pb.ReadHistoryResponse], error)
 	// GetClusterStatus returns the called member's view of the cluster. It needs no leader.
 	GetClusterStatus(context.Context, *pb.GetClusterStatusRequest) (*pb.GetClusterStatusResponse, error)
@@ -247,9 +247,9 @@ type AdminServiceHandler interface {
 	// Backup streams the leader's state in the format that "lkactor restore" reads. The backup is
 	// complete only if the stream ends without an error.
 	Backup(context.Context, *pb.BackupRequest, *connect.ServerStream[pb.BackupResponse]) error
-	// ReadHistory streams the recorded events that match and that the user may see, oldest first (E3).
-	// Any role may call it, and it needs no leader. The result is complete only if the stream ends
-	// without an error.
+	// ReadHistory streams the recorded events that match and that the user may see, oldest first
+	// (E3). Any role may call it, and it needs no leader. The result is complete only if the stream
+	// ends without an error.
 	ReadHistory(context.Context, *pb.ReadHistoryRequest, *connect.ServerStream[pb.ReadHistoryResponse]) error
 	// GetClusterStatus returns the called member's view of the cluster. It needs no leader.
 	GetClusterStatus(context.Context, *pb.GetClusterStatusRequest) (*pb.GetClusterStatusResponse, error)

@@ -61,6 +61,8 @@ func TestStallLeavesAGap(t *testing.T) {
 		}
 		warnings.want(t, "stalled")
 
+		synctest.Wait()
+		time.Sleep(stallTimeout + 1)
 		for n := uint64(2); n <= 30; n++ {
 			large := events(n, n)
 			large[0].User = strings.Repeat("x", maxPendingBytes/16)
@@ -77,6 +79,44 @@ func TestStallLeavesAGap(t *testing.T) {
 		wantFiles(t, r.dir, "1-17", "32-33")
 		if r.Dropped() != 14 {
 			t.Errorf("dropped %d commands, want 14", r.Dropped())
+		}
+	})
+}
+
+func TestBurstLeavesNoGap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, _ := openWithWarnings(tempDir(t))
+		defer r.Close()
+		proceed := stall(r, 0)
+		for n := uint64(1); n <= 3; n++ {
+			large := events(n, n)
+			large[0].User = strings.Repeat("x", maxPendingBytes/2)
+			r.Append(proposal(n, n), large)
+		}
+		proceed()
+		synctest.Wait()
+		wantFiles(t, r.dir, "1-3")
+	})
+}
+
+func TestRecordingNamesOnlyAFileThatHasEverything(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, _ := openWithWarnings(tempDir(t))
+		defer r.Close()
+		record(t, r, 1, 3)
+		name := r.Recording(3)
+		if checkpoint, _ := os.ReadFile(filepath.Join(r.dir, checkpointFile)); strings.Contains(string(checkpoint), name) {
+			t.Errorf("Recording(3) = %q, and has synced the history: %s", name, checkpoint)
+		}
+		if got := r.Recording(5000); got != "" { // as after installing a snapshot
+			t.Errorf("Recording(5000) = %q", got)
+		}
+		path := filepath.Join(r.dir, name)
+		if err := os.Truncate(path, fileSize(path)-1); err != nil {
+			t.Fatal(err)
+		}
+		if got := r.Recording(3); got != "" {
+			t.Errorf("Recording(3) = %q, which has been truncated", got)
 		}
 	})
 }
@@ -241,7 +281,7 @@ func TestRecordingNamesTheFileWithTheLatestCommand(t *testing.T) {
 		r, _ := openWithWarnings(tempDir(t))
 		want := func(when, name string) {
 			t.Helper()
-			if got := r.Recording(); got != name {
+			if got := r.Recording(0); got != name {
 				t.Errorf("%s: Recording() = %q, want %q", when, got, name)
 			}
 		}

@@ -18,7 +18,8 @@ const maxLosses = 20
 func (f *explainFlags) writeState(cmd *cobra.Command, log *trace.Log, w io.Writer) error {
 	var state trace.State
 	var gap *trace.Event
-	passed := false
+	var later []*trace.Event // the events since the latest one that is not after --at
+	passedGap := false
 	sawLock := f.lock == ""
 	err := f.each(cmd, log, func(e *trace.Event) error {
 		if e.Lock == f.lock {
@@ -28,18 +29,25 @@ func (f *explainFlags) writeState(cmd *cobra.Command, log *trace.Log, w io.Write
 			warning := fmt.Sprintf("the service may have been down at that time: at %s, %s", e.At, e.Text)
 			log.Warnings = append(log.Warnings, warning)
 		}
-		// The snapshot after a gap has leases that were granted before it, so stop for good.
-		if isAfter(e.At, f.to) {
-			passed = true
+		// The leases that are repeated after a gap were granted before it, so stop for good.
+		if !passedGap && e.Kind == trace.Gap && isAfter(e.Expires, f.to) {
+			passedGap = true
+			if !isAfter(e.At, f.to) {
+				gap = e
+			}
 		}
-		if passed {
-			return nil
+		isLater := isAfter(e.At, f.to) || e.Operation == 0 && later != nil
+		switch {
+		case passedGap || isLater && !log.IsHistory():
+		case isLater:
+			later = append(later, e)
+		default:
+			for _, e := range later { // a leader's clock was ahead
+				state.Add(e)
+			}
+			later = nil
+			state.Add(e)
 		}
-		if e.Kind == trace.Gap && isAfter(e.Expires, f.to) {
-			gap = e
-			passed = true
-		}
-		state.Add(e)
 		return nil
 	})
 	if err != nil {
