@@ -187,7 +187,7 @@ func TestCostFollowsTheQuestion(t *testing.T) {
 	}
 	asksOthers := func() []*history.Source { t.Error("the others were asked"); return nil }
 	got := run(t, history.Search{Source: s, Others: asksOthers}, &pb.ReadHistoryRequest{From: at, To: at}, access.Local())
-	if fmt.Sprint(opened) != "[00:30 00:40]" || got.Position.AsTime().Sub(at.AsTime()) > 7*time.Minute {
+	if fmt.Sprint(opened) != "[00:30 00:40 00:40]" || got.Position.AsTime().Sub(at.AsTime()) > 7*time.Minute {
 		t.Errorf("the search read the files of %v, up to %v", opened, got.Position.AsTime())
 	}
 

@@ -10,7 +10,7 @@ import (
 )
 
 func TestSearchesShareHalfACore(t *testing.T) {
-	for _, step := range []time.Duration{time.Millisecond, 250 * time.Millisecond} {
+	for _, step := range []time.Duration{time.Millisecond, 50 * time.Millisecond} {
 		for _, searches := range []int{1, 8} {
 			synctest.Test(t, func(t *testing.T) {
 				const work = 10 * time.Second // of all searches together
@@ -39,11 +39,15 @@ func TestSearchesShareHalfACore(t *testing.T) {
 func TestPauseEndsWithTheSearch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		time.AfterFunc(time.Second, cancel)
+		time.AfterFunc(time.Millisecond, cancel)
 		began := time.Now()
-		err := pace(ctx, newSearchLimiter(), time.Hour)
-		if took := time.Since(began); !errors.Is(err, context.Canceled) || took != time.Second {
-			t.Errorf("got %v after %v, want a cancellation after 1s", err, took)
+		limiter := newSearchLimiter()
+		if err := pace(ctx, limiter, time.Hour); err != nil {
+			t.Errorf("a search pays for having waited: %v", err)
+		}
+		err := pace(ctx, limiter, searchBurst)
+		if took := time.Since(began); !errors.Is(err, context.Canceled) || took != time.Millisecond {
+			t.Errorf("got %v after %v, want a cancellation after 1ms", err, took)
 		}
 	})
 }
