@@ -121,7 +121,7 @@ func TestSearchWarnsOfMembersThatAreDown(t *testing.T) {
 		all, a, b, c := newClusterWithGap(t)
 		all.crash(c)
 		a.wantHistory("before during after") // it needs no other member
-		b.wantHistory("before during after", `member "c": skipped its history: it did not respond`)
+		b.wantHistory("before during after", `member "c": skipped its history: it is unreachable, or cannot list its files`)
 
 		all.isolate(a, true)
 		eventually(t, "the loss of the quorum", func() bool { return b.Leader() == "" })
