@@ -87,10 +87,15 @@ func TestEngineIsNotLinked(t *testing.T) {
 }
 
 func TestProtocolDocumentsEveryEvent(t *testing.T) {
-	document := readDocument(t, "reference/protocol.md")
+	protocol := readDocument(t, "reference/protocol.md")
+	history := readDocument(t, "reference/history.md")
 	enums := map[string]map[string]int32{"EVENT_TYPE_": pb.EventType_value, "CAUSE_": pb.Cause_value}
 	for prefix, names := range enums {
 		for name, value := range names {
+			document := protocol
+			if prefix == "EVENT_TYPE_" && pb.EventType(value) > EventSessionEnded { // Watch has none of these
+				document = history
+			}
 			if value != 0 && !strings.Contains(document, "`"+strings.TrimPrefix(name, prefix)+"`") {
 				t.Errorf("%s is not documented", name)
 			}
