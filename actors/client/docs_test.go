@@ -93,8 +93,8 @@ func TestProtocolDocumentsEveryEvent(t *testing.T) {
 	for prefix, names := range enums {
 		for name, value := range names {
 			document := protocol
-			if prefix == "EVENT_TYPE_" && pb.EventType(value) > EventSessionEnded { // Watch has none of these
-				document = history
+			if prefix == "EVENT_TYPE_" && pb.EventType(value) > pb.EventType_EVENT_TYPE_SESSION_ENDED {
+				document = history // Watch has none of these
 			}
 			if value != 0 && !strings.Contains(document, "`"+strings.TrimPrefix(name, prefix)+"`") {
 				t.Errorf("%s is not documented", name)
