@@ -425,3 +425,22 @@ func TestSearchGoesOnAfterAMemberThatLags(t *testing.T) {
 		t.Errorf("want a gap and then the last grant, got end_is_lost=%t and\n%s", got.EndIsLost, text(got.Events))
 	}
 }
+
+func TestSearchReturnsFromAFileThatBeginsUnderAFastClock(t *testing.T) {
+	s, members, dirs := newService(t, 1)
+	ahead := &pb.Command_Tick{WallTime: timestamppb.New(origin.AddDate(0, 0, 8)), NewLeader: true}
+	s.apply(&pb.Command{Kind: &pb.Command_Tick_{Tick: ahead}})
+	members[0].EndFile()
+	s.tick(time.Hour)
+	s.open("", "job", time.Hour)
+	s.tick(3 * time.Hour)
+	must(t, members[0].Stop())
+
+	member := source(t, dirs[0])
+	member.End = s.Mark()
+	req := &pb.ReadHistoryRequest{To: timestamppb.New(origin.Add(2 * time.Hour))}
+	got := run(t, history.Search{Source: member}, req, access.Local())
+	if !strings.Contains(text(got.Events), `"job"`) || !strings.Contains(fmt.Sprint(got.Warnings), "clock went back") {
+		t.Errorf("got the warnings %q and\n%s", got.Warnings, text(got.Events))
+	}
+}

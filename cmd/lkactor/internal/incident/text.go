@@ -18,8 +18,7 @@ const maxLosses = 20
 func (f *explainFlags) writeState(cmd *cobra.Command, log *trace.Log, w io.Writer) error {
 	var state trace.State
 	var gap *trace.Event
-	var later []*trace.Event // the events since the latest one that is not after --at
-	passedGap := false
+	passed := false
 	sawLock := f.lock == ""
 	err := f.each(cmd, log, func(e *trace.Event) error {
 		if e.Lock == f.lock {
@@ -30,24 +29,17 @@ func (f *explainFlags) writeState(cmd *cobra.Command, log *trace.Log, w io.Write
 			log.Warnings = append(log.Warnings, warning)
 		}
 		// The leases that are repeated after a gap were granted before it, so stop for good.
-		if !passedGap && e.Kind == trace.Gap && isAfter(e.Expires, f.to) {
-			passedGap = true
-			if !isAfter(e.At, f.to) {
-				gap = e
-			}
+		if isAfter(e.At, f.to) {
+			passed = true
 		}
-		isLater := isAfter(e.At, f.to) || e.Operation == 0 && later != nil
-		switch {
-		case passedGap || isLater && !log.IsHistory():
-		case isLater:
-			later = append(later, e)
-		default:
-			for _, e := range later { // a leader's clock was ahead
-				state.Add(e)
-			}
-			later = nil
-			state.Add(e)
+		if passed {
+			return nil
 		}
+		if e.Kind == trace.Gap && isAfter(e.Expires, f.to) {
+			gap = e
+			passed = true
+		}
+		state.Add(e)
 		return nil
 	})
 	if err != nil {
