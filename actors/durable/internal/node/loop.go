@@ -33,6 +33,7 @@ type loop struct {
 	*Node
 	network Network // nil for a single server
 	raft    *raft.RawNode
+	ties    tieBreaker
 
 	applied store.Position
 	// leader is the last leader that has sent a message. A member that lags may not have it in its
@@ -226,6 +227,9 @@ func (l *loop) step(from member.Member, m *raftpb.Message) error {
 		committed := max(m.GetCommit(), m.GetSnapshot().GetMetadata().GetIndex())
 		l.catchUp = store.Position{Term: m.GetTerm(), Index: committed}
 	}
+	if !l.ties.admit(m) {
+		return nil
+	}
 	_ = l.raft.Step(m) // it fails only for a response from a member that Raft does not know
 	if l.raft.BasicStatus().Lead == from.ID {
 		l.leader = from
@@ -316,6 +320,7 @@ func (l *loop) send(messages []*raftpb.Message) {
 		return
 	}
 	for _, m := range messages {
+		l.ties.sending(m)
 		if m.GetType() == raftpb.MsgSnap {
 			l.snapshots.send(l.network, l.find(m.GetTo()), m)
 		} else {
