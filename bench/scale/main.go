@@ -28,7 +28,7 @@ import (
 const concurrency = 512
 
 func main() {
-	n := flag.Uint("n", 0, "number of sessions (default 20000), jobs (1000000), ttl rounds (3) or hours of history (24)")
+	n := flag.Uint("n", 0, "number of sessions (default 40000), jobs (1000000), ttl rounds (3) or hours of history (24)")
 	harness.Main(func(ctx context.Context, binary string) (*report.Result, error) {
 		switch strings.Join(flag.Args(), " ") {
 		case "sessions":
