@@ -24,7 +24,11 @@ func (f *explainFlags) writeState(cmd *cobra.Command, log *trace.Log, w io.Write
 		if e.Lock == f.lock {
 			sawLock = true
 		}
-		// The snapshot after a gap has leases that were granted before it, so stop for good.
+		if e.IsOutage() && isBefore(e.Start(), f.to) && isAfter(e.At, f.to) {
+			warning := fmt.Sprintf("the service may have been down at that time: at %s, %s", e.At, e.Text)
+			log.Warnings = append(log.Warnings, warning)
+		}
+		// The leases that are repeated after a gap were granted before it, so stop for good.
 		if isAfter(e.At, f.to) {
 			passed = true
 		}
@@ -94,11 +98,12 @@ func (f *explainFlags) nothingHeld() string {
 // writeEvents prints the state at --from, the matching events, the lost leases and a summary.
 func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writer) error {
 	var (
-		state   trace.State
-		summary trace.Summary
-		losses  []*trace.Loss
-		lost    int
+		state  trace.State
+		losses []*trace.Loss
+		lost   int
 	)
+	// A search for problems alone leaves the other events out.
+	summary := trace.Summary{Partial: f.problems && log.IsHistory() && f.lock == "" && f.client == ""}
 	waits := trace.Waits{From: f.from}
 	needsState := f.from.Valid && !f.problems
 	printedState := false
@@ -119,7 +124,7 @@ func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writ
 	}
 
 	err := f.each(cmd, log, func(e *trace.Event) error {
-		selected := !isAfter(e.At, f.to) && e.Involves(f.lock, f.client)
+		selected := !isAfter(e.Start(), f.to) && (e.Involves(f.lock, f.client) || f.problems && e.IsOutage())
 		if selected {
 			waits.Add(e)
 		}
@@ -165,14 +170,15 @@ func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writ
 	}
 	ranking := waits.Ranking(end)
 	unchanged := f.qualify(log, "Nothing changed", " in this period")
+	isEmpty := summary.Events == 0 && !summary.Partial
 	switch {
-	case summary.Events == 0 && ranking != "" && !f.json:
+	case isEmpty && ranking != "" && !f.json:
 		_, err = fmt.Fprint(w, unchanged, ranking)
 		return err
-	case summary.Events == 0 && printedState && !f.json:
+	case isEmpty && printedState && !f.json:
 		_, err = fmt.Fprint(w, unchanged)
 		return err
-	case summary.Events == 0 && !printedState:
+	case isEmpty && !printedState:
 		cli.PrintLine(cmd.ErrOrStderr(), "lkactor: no event matches")
 		return nil
 	case f.json:
@@ -191,7 +197,14 @@ func (f *explainFlags) printConclusion(
 ) error {
 	text := ""
 	if f.problems && !summary.HasProblems() {
-		text = f.qualify(log, "No problems found", "")
+		finding := "No problems found"
+		if summary.HasOutages() {
+			finding = "No other problems found"
+		}
+		if summary.HasGaps() {
+			finding += " outside the gaps"
+		}
+		text = f.qualify(log, finding, "")
 	}
 	for _, loss := range losses {
 		text += "\n" + loss.String() + "\n"
@@ -221,7 +234,7 @@ func (f *explainFlags) precedesWindow(e *trace.Event) bool {
 }
 
 func (f *explainFlags) printEvent(w io.Writer, e *trace.Event) error {
-	if f.problems && !e.IsProblem() && e.Kind != trace.Gap {
+	if f.problems && !e.IsProblem() && !e.IsOutage() && e.Kind != trace.Gap {
 		return nil
 	}
 	if f.json {
