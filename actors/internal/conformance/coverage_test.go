@@ -100,7 +100,11 @@ func checkRequests(t *testing.T, reached map[string]int) {
 // checkCoverage fails if the random logs missed a special case, error, status, event or cause.
 func checkCoverage(t *testing.T, reached map[string]int) {
 	t.Helper()
-	labels := slices.Concat(specialCases, strings.Fields(reasons), names(pb.EventType_name), names(pb.Cause_name))
+	// The later types occur only in the history, and do not come from the state machine.
+	events := slices.DeleteFunc(names(pb.EventType_name), func(name string) bool {
+		return pb.EventType(pb.EventType_value[name]) > pb.EventType_EVENT_TYPE_SESSION_ENDED
+	})
+	labels := slices.Concat(specialCases, strings.Fields(reasons), events, names(pb.Cause_name))
 	for field := range strings.FieldsSeq(invalidFields) {
 		labels = append(labels, "invalid "+field)
 	}
