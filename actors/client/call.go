@@ -419,6 +419,9 @@ func jitter(d time.Duration) time.Duration { return d/2 + rand.N(d/2) }
 
 // sleep reports whether d elapsed before ctx was done.
 func sleep(ctx context.Context, d time.Duration) bool {
+	if d <= 0 { // a timer that is already due can crash the race detector under synctest
+		return ctx.Err() == nil
+	}
 	select {
 	case <-time.After(d):
 		return true
