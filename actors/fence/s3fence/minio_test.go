@@ -34,6 +34,7 @@ func TestMinIO(t *testing.T) {
 		"FilesKeepTheirNames":         testFilesKeepTheirNames,
 		"RejectionWritesNothing":      testRejectionWritesNothing,
 		"OvertakenAtCommit":           testOvertakenAtCommit,
+		"OvertakenByLowerTokens":      testOvertakenByLowerTokens,
 		"ScopesRaceForOwnership":      testScopesRaceForOwnership,
 		"HighestTokenWinsRace":        testHighestTokenWinsRace,
 		"LostResponse":                testLostResponse,
@@ -197,6 +198,17 @@ func testOvertakenAtCommit(h harness) {
 	slow = h.beforeCommit(func() {
 		h.publish("s", 3, "fast", nil)
 		h.want(h.Prune(h.Context(), "s", 3, fence.Retention{}), nil)
+	})
+	slow.publish("s", 3, "slow", nil)
+	h.wantCurrent("slow")
+}
+
+// Lower tokens prove that the lost commit was never applied, even once its position is pruned.
+func testOvertakenByLowerTokens(h harness) {
+	slow := h.beforeCommit(func() {
+		h.publish("s", 1, "first", nil)
+		h.publish("s", 2, "second", nil)
+		h.want(h.Prune(h.Context(), "s", 2, fence.Retention{}), nil)
 	})
 	slow.publish("s", 3, "slow", nil)
 	h.wantCurrent("slow")

@@ -202,6 +202,9 @@ func (p *Publisher) commit(ctx context.Context, next manifest) error {
 
 // wasApplied reports whether next was the manifest before later publications led to current.
 func (p *Publisher) wasApplied(ctx context.Context, next, current manifest) (bool, error) {
+	if current.Token < next.Token {
+		return false, nil // tokens never fall
+	}
 	records, err := p.list(ctx, historyDir)
 	if err != nil {
 		return false, fmt.Errorf("%w: %w", fence.ErrOutcomeUnknown, err)
