@@ -78,6 +78,12 @@ func (r *race) next(retryAfter time.Duration) (*route, time.Duration) {
 	}
 	r.repeat = false
 	r.running = append(r.running, r.latest)
+	others := r.busyRoutes() - 1
+
+	// An earlier race may have left a connection on A', which the firewall has dropped as well.
+	if others > 1 && r.latest.endpoint == r.origin.endpoint && r.latest.conn != nil {
+		r.latest.conn.http.CloseIdleConnections()
+	}
 
 	// Callers whose timeouts are shorter than the retry interval would never leave a silent route.
 	// Once one has given up, each race begins with a second route, and each time with another.
@@ -85,7 +91,7 @@ func (r *race) next(retryAfter time.Duration) (*route, time.Duration) {
 		r.position = 1 + (r.abandoned-1)%(len(n.routes)-1)
 		return r.latest, 0
 	}
-	switch others := r.busyRoutes() - 1; {
+	switch {
 	case others == 0:
 		return r.latest, retryAfter
 	case others < n.minority():

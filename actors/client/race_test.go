@@ -182,6 +182,24 @@ func TestKeepAliveFindsAWayInTime(t *testing.T) {
 	}
 }
 
+// A firewall that drops the connection in use also drops those that an earlier race has left open.
+func TestThirdRouteIsANewConnection(t *testing.T) {
+	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+		members[1].goDark()
+		members[2].goDark()
+		members[0].on("GetLock", answerAfter(3*time.Second))
+		members[0].distance = 400 * ms // so that the first route wins while the third is connecting
+		wantResult(t, getLock(t.Context(), c), nil)
+		time.Sleep(time.Second)
+		members[0].wantCalls(t, dials, "[0s 3s]")
+
+		members[0].distance = 0
+		members[0].dropConns()
+		_, err := keepAlive(within(t, defaultSessionTTL/3), c)
+		wantResult(t, err, nil)
+	})
+}
+
 func TestSlowStartDoesNotDelayTheThirdRoute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCluster(t, 3)
