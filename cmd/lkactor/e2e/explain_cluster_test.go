@@ -27,7 +27,7 @@ func TestExplainThroughAnyOneMember(t *testing.T) {
 	c.run("lkactor run --lock db --name backup --wait 0 -- true", 75, "")
 	report := c.waiter("report", "--lock db")
 	busy := time.Now().Format(time.RFC3339Nano)
-	c.run("lkactor revoke db --force", 0, "")
+	c.run("lkactor revoke db --force --token 1", 0, "")
 	report.finish(0, "token=2")
 
 	export := c.holder("--lock x --name export --ttl 3s")
@@ -69,7 +69,7 @@ func TestIncidentGuideRecipes(t *testing.T) {
 
 	// A server's directory also has compressed files and other ones.
 	sh.serve("--data live --history-file-size 1KiB")
-	sh.run("lkactor acquire --lock db --name upgrade --ttl 1h; lkactor revoke db --force", 0, "")
+	sh.run("lkactor acquire --lock db --name upgrade --ttl 1h; lkactor revoke db --force --token 1", 0, "")
 	sh.await("lkactor run --lock other -- true; ls live/history", `\.zst\n`)
 	sh.await("cd live; "+blocks[0].script, `^\S+ db upgrade CAUSE_REVOKED\n$`)
 }

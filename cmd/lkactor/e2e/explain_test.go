@@ -89,8 +89,8 @@ func TestTeamInvestigatesOnlyItsOwnLocks(t *testing.T) {
 	sh.run("lkactor key create ops --role admin >ops; lkactor key create team --role viewer:db >team", 0, "")
 	sh.serve("")
 	sh.env = append(sh.env, "LKACTOR_API_KEY_FILE=ops")
-	sh.run("lkactor acquire --lock secret --name secret --ttl 1h; lkactor revoke secret --force", 0, "")
-	sh.run("lkactor acquire --lock db --name upgrade --ttl 1h; lkactor revoke db --force", 0, "")
+	sh.run("lkactor acquire --lock secret --name secret --ttl 1h; lkactor revoke secret --force --token 1", 0, "")
+	sh.run("lkactor acquire --lock db --name upgrade --ttl 1h; lkactor revoke db --force --token 1", 0, "")
 
 	const explain = "lkactor explain --api-key-file team "
 	for _, flags := range []string{"", "--problems", "--lock db", "--client upgrade", "--json", "--format html"} {

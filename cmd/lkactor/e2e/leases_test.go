@@ -121,7 +121,7 @@ func TestRunDiesOfTheSignalThatEndedItsJobOrItsWait(t *testing.T) {
 func TestSignalDoesNotHideALoss(t *testing.T) {
 	sh, _ := newServer(t)
 	p := sh.holder("--lock L")
-	sh.run("lkactor revoke --force L", 0, "")
+	sh.run("lkactor revoke --force --token 1 L", 0, "")
 	p.signal(syscall.SIGTERM)
 	p.exits(79, "revoked by force")
 }

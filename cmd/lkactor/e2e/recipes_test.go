@@ -84,10 +84,10 @@ func TestCrontabsRunJobOnceAndStaySilent(t *testing.T) {
 			cron.run(cron.command, 0, "^$") // a machine whose clock is late
 			sh.run("cat runs", 0, "^ran\n$")
 
-			sh.run("lkactor revoke --force "+lock+"; echo 'exit 3' >job", 0, "")
+			sh.run("lkactor revoke --force --token 1 "+lock+"; echo 'exit 3' >job", 0, "")
 			cron.run(cron.command, 3, "^$")
 
-			sh.run("lkactor revoke --force "+lock+"; echo 'sleep 1000' >job", 0, "")
+			sh.run("lkactor revoke --force --token 2 "+lock+"; echo 'sleep 1000' >job", 0, "")
 			cron.run(strings.Replace(cron.command, " 30m ", " 0.1s ", 1), 124, "timeout: sending signal")
 		})
 	}

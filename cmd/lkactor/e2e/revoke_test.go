@@ -15,6 +15,7 @@ func TestWhyAndRevoke(t *testing.T) {
 	report := sh.waiter("report", "--lock a --lock b")
 	mail := sh.waiter("mail", "--lock a")
 	id := sh.run("lkactor why mail", 0, `^blocked by loader@\S+, which holds b \(session=(\S+) pid=\d+\)
+to stop it: lkactor revoke --token 1 b
 
 mail@\S+ has waited \S+ for a, position 1
   a is held by report@.*
@@ -22,17 +23,38 @@ mail@\S+ has waited \S+ for a, position 1
       b is held by loader@.*
 $`)
 	sh.run("lkactor why "+id, 0, `^loader@\S+ is not waiting.*\n  b is held by loader@.*\n  report@`)
-	sh.run("lkactor why --lock a", 0, `^blocked by loader@.*\n\na is held by report@`)
+	sh.run("lkactor why --lock a", 0, `^blocked by loader@.*\n.*\n\na is held by report@`)
 	sh.run("lkactor why --session a", 1, "no open session or lock")
 
 	sh.run("lkactor revoke b --session mail", 1, "does not hold")
-	sh.run("lkactor revoke b --session loader", 0, "Revoked b from loader@")
+	sh.run("lkactor revoke b --session loader", 0, "Revoked b from loader@.*\n.*: lkactor revoke --force --token 1 b\n$")
 	loader.exits(79, "cleaned up\n.*revoked")
 	report.finish(0, `"lock":"a","token":"1"`)
 	mail.finish(0, "token=2")
 	sh.run("lkactor revoke b", 1, "is not held")
 	sh.run("lkactor revoke", 64, "requires one lock")
 	sh.run("lkactor revoke b --session ''", 64, "non-empty --session")
+}
+
+func TestForcedRevocationNamesOneLease(t *testing.T) {
+	sh, _ := newServer(t)
+	sh.run("lkactor revoke --token 0 a", 64, "positive number and a lock")
+	sh.run("lkactor revoke --token 1 --session job", 64, "positive number and a lock")
+
+	for _, lock := range []string{"pool", "-it's $(a) b", "hidden\x1b[2J"} {
+		sh.env = append(sh.env, "LOCK="+lock)
+		sh.run(`for i in 1 2; do lkactor acquire --name job --shared-lock="$LOCK" --ttl 1h; done`, 0, "")
+		const commands = `successor.\nFor job@.*\n  lkactor revoke --force --token 1 .*\nFor job@.*\n  ([^\x1b]*)\n$`
+		sh.run(`lkactor revoke --force --session job -- "$LOCK"`, 64, commands)
+		second := sh.run(`lkactor revoke --force -- "$LOCK"`, 64, commands)
+		sh.run(second, 0, "^Revoked .*\n$")
+		sh.run(second, 1, "with token 2; nothing was revoked")
+		sh.run(`lkactor locks -- "$LOCK"`, 0, `^LOCK.*\n.* held +shared +job +\S+ +1 .*\n$`)
+	}
+
+	sh.run("lkactor acquire --name single --lock b --ttl 1h", 0, "")
+	byID := sh.run("lkactor revoke --force --session single", 64, `run:\n  (.*)\n$`)
+	sh.run(byID, 0, "Ended session single@")
 }
 
 func TestWhyShowsWriterAheadOfReader(t *testing.T) {

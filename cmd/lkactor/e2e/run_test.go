@@ -64,9 +64,9 @@ func TestRunMinHold(t *testing.T) {
 	hungUp.exits(129, "")
 	sh.run("lkactor locks", 0, `^LOCK.*\nb +min-hold .*\n$`) // jobs that never ran left no minimum hold on lock a
 	waiter := sh.waiter("next", "--lock b")
-	sh.run("lkactor why next", 0, "^blocked by the minimum hold on b")
-	sh.run("lkactor revoke b", 1, "use --force")
-	sh.run("lkactor revoke --force b", 0, "Cleared")
+	sh.run("lkactor why next", 0, "^blocked by the minimum hold on b\nto clear it: lkactor revoke --force --token 1 b\n")
+	sh.run("lkactor revoke b", 1, "run:\n  lkactor revoke --force --token 1 b\n")
+	sh.run("lkactor revoke --force --token 1 b", 0, "Cleared")
 	waiter.finish(0, "token=2")
 }
 

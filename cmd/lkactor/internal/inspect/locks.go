@@ -21,7 +21,8 @@ func NewLocks() *cobra.Command {
 		Short: "List the holders and waiters of each lock",
 		Long: `List the locks that are in use and start with PREFIX. Each holder, waiter and
 minimum hold has a row. Waiters are in queue order. FOR is the time held or
-waited. PURPOSE appears if a session has a --reason or is from 'acquire'.`,
+waited. PURPOSE appears if a session has a --reason or is from 'acquire'.
+To stop a holder, pass its TOKEN to 'lkactor revoke --token'.`,
 		Example: `  lkactor locks exports/
   lkactor locks --contended --json | jq -r .name`,
 		Args: cobra.MaximumNArgs(1),

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -15,89 +17,171 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-const forceWarning = "Its job may still be running: make sure that it stops."
+const (
+	forceWarning = "Its job may still be running: make sure that it stops."
+	inexactForce = "--force requires a token or a session ID, so that it cannot end a healthy successor."
+)
+
+// revokeFlags are the flags of "lkactor revoke". An unset session or token selects every lease.
+type revokeFlags struct {
+	session string // an ID or a name
+	token   int64
+	force   bool
+}
+
+func (f revokeFlags) selects(b *blocker) bool {
+	matchesToken := f.token == 0 || f.token == b.token()
+	return matchesToken && (f.session == "" || matchesSession(b.session(), f.session))
+}
+
+// identifies reports whether the flags, which select b, could not also select its successor.
+func (f revokeFlags) identifies(b *blocker) bool {
+	return f.token != 0 || f.session == b.session().GetId()
+}
 
 // NewRevoke returns the command "lkactor revoke".
 func NewRevoke() *cobra.Command {
-	var session string
-	var force bool
+	var flags revokeFlags
 	cmd := &cobra.Command{
-		Use:   "revoke {LOCK | --session SESSION [LOCK]}",
+		Use:   "revoke {[--token TOKEN] LOCK | --session SESSION [LOCK]}",
 		Short: "Revoke the leases of a lock or a session",
 		Long: `Revoke the leases of a lock. A revoked lease cannot be extended, and the lock
 passes on once its holder has stopped. With --force it passes on at once, even
 from a minimum hold: jobs may overlap, and only fencing protects the data.
 
+With --token, revoke only the lease that you saw in 'lkactor locks' or 'why'.
+If that has ended, the command fails and leaves the next holder alone. --force
+requires a token or a session ID; without one, it prints the command to run.
+
 With --session and no LOCK, cancel the session's queued request and revoke all
 its leases. With --force, also end the session. With both --session and LOCK,
 revoke only that session's lease on the lock.`,
-		Example: `  lkactor revoke exports/daily
-  lkactor revoke --force --session nightly-report`,
+		Example: `  lkactor revoke --token 41 exports/daily
+  lkactor revoke --force --token 41 exports/daily
+  lkactor revoke --session nightly-report`,
 		Args: func(cmd *cobra.Command, args []string) error {
-			noTarget := len(args) == 0 && session == ""
-			emptySession := cmd.Flags().Changed("session") && session == ""
+			noTarget := len(args) == 0 && flags.session == ""
+			emptySession := cmd.Flags().Changed("session") && flags.session == ""
 			if len(args) > 1 || noTarget || emptySession {
 				return errors.New("revoke requires one lock, a non-empty --session, or both")
+			}
+			if cmd.Flags().Changed("token") && (flags.token <= 0 || len(args) == 0) {
+				return errors.New("--token requires a positive number and a lock")
 			}
 			return nil
 		},
 	}
-	cmd.Flags().StringVar(&session, "session", "", "ID or name of the `SESSION` to revoke from")
-	cmd.Flags().BoolVar(&force, "force", false, "do not wait for the holder to stop")
+	cmd.Flags().Int64Var(&flags.token, "token", 0, "`TOKEN` of the lease or minimum hold to revoke")
+	cmd.Flags().StringVar(&flags.session, "session", "", "ID or name of the `SESSION` to revoke from")
+	cmd.Flags().BoolVar(&flags.force, "force", false, "do not wait for the holder to stop")
 	out := cli.NewReporter(cmd)
 	return cli.ClientCommand(cmd, func(ctx context.Context, c *client.Client, args []string) error {
 		if len(args) == 0 {
-			return revokeSession(ctx, c, out, session, force)
+			return revokeSession(ctx, c, out, flags.session, flags.force)
 		}
-		return revokeLock(ctx, c, out, args[0], session, force)
+		return revokeLock(ctx, c, out, args[0], flags)
 	})
 }
 
-// revokeLock revokes a lock's leases. If session is not empty, it revokes only the leases of the
-// sessions with that ID or name.
-func revokeLock(ctx context.Context, c *client.Client, out *cli.Reporter, name, session string, force bool) error {
+// revokeLock revokes the leases or the minimum hold of a lock that the flags select.
+func revokeLock(ctx context.Context, c *client.Client, out *cli.Reporter, name string, flags revokeFlags) error {
 	lock, err := c.GetLock(ctx, name)
 	if err != nil {
 		return err
 	}
-	selected := func(s *pb.SessionInfo) bool { return session == "" || matchesSession(s, session) }
-	if hold := lock.MinHold; hold != nil && selected(hold.Session) {
-		if !force {
-			return fmt.Errorf("%q is %s; use --force to clear it", name, cli.FormatMinHold(hold))
-		}
-		if _, err := c.Revoke(ctx, name, lease.Token(hold.Token), true); err != nil {
+	var targets []*blocker
+	if lock.MinHold != nil {
+		targets = append(targets, &blocker{lock: name, minHold: lock.MinHold})
+	}
+	for _, h := range lock.Holders {
+		targets = append(targets, &blocker{lock: name, holder: h})
+	}
+	targets = slices.DeleteFunc(targets, func(b *blocker) bool { return !flags.selects(b) })
+
+	identified := len(targets) > 0 && flags.identifies(targets[0])
+	if flags.force && len(targets) > 0 && !identified {
+		return inexactForceError(targets)
+	}
+	for _, b := range targets {
+		if err := revokeLease(ctx, c, out, b, flags.force); err != nil {
 			return err
 		}
-		return out.Print(revocation(hold.Session, name, hold.Token, nil),
-			"Cleared the minimum hold on %s.", escape.Terminal(name))
 	}
 
 	skipped := int(lock.HolderCount) - len(lock.Holders)
-	holders := slices.DeleteFunc(lock.Holders, func(h *pb.Holder) bool { return !selected(h.Session) })
-	for _, h := range holders {
-		revoked, err := c.Revoke(ctx, name, lease.Token(h.Lease.Token), force)
-		if err != nil {
-			return err
-		}
-		note := forceWarning
-		if !force {
-			note = fmt.Sprintf("The lease ends within %v.", cli.Rounded(revoked.GetRemaining()))
-		}
-		if !force && h.Session.Metadata[cli.LockCountKey] != "" {
-			note += " Nothing stops the work of 'lkactor acquire'; once it has stopped, --force passes the lock on."
-		}
-		_ = out.Print(revocation(h.Session, name, h.Lease.Token, revoked), // Run reports a failed write
-			"Revoked %s from %s. %s", escape.Terminal(name), cli.HolderLabel(h.Session), note)
-	}
 	switch {
-	case skipped > 0:
+	case skipped > 0 && !identified:
 		return fmt.Errorf("%q has %d more holders than can be listed; repeat the command later", name, skipped)
-	case len(holders) > 0:
+	case len(targets) > 0:
 		return nil
-	case session != "":
-		return fmt.Errorf("session %q does not hold %q", session, name)
+	case flags.token != 0:
+		return fmt.Errorf("found no such lease on %q with token %d; nothing was revoked", name, flags.token)
+	case flags.session != "":
+		return fmt.Errorf("session %q does not hold %q", flags.session, name)
 	}
 	return fmt.Errorf("%q is not held", name)
+}
+
+// inexactForceError lists the command for each target, in place of one that could hit a successor.
+func inexactForceError(targets []*blocker) error {
+	var commands strings.Builder
+	for _, b := range targets {
+		fmt.Fprintf(&commands, "\nFor %s, run:\n  %s", b, b.revokeCommand(true))
+	}
+	return cli.Exitf(cli.ExitUsage, "%s%s", inexactForce, &commands)
+}
+
+// revokeLease revokes one lease or minimum hold, and prints the result.
+func revokeLease(ctx context.Context, c *client.Client, out *cli.Reporter, b *blocker, force bool) error {
+	if b.minHold != nil && !force {
+		return fmt.Errorf("%q is %s; to clear it, run:\n  %s", b.lock, cli.FormatMinHold(b.minHold), b.revokeCommand(true))
+	}
+	revoked, err := c.Revoke(ctx, b.lock, lease.Token(b.token()), force)
+	if err != nil {
+		return err
+	}
+
+	name := escape.Terminal(b.lock)
+	text := fmt.Sprintf("Revoked %s from %s. ", name, cli.HolderLabel(b.session()))
+	switch {
+	case b.minHold != nil:
+		text = fmt.Sprintf("Cleared the minimum hold on %s.", name)
+	case force:
+		text += forceWarning
+	default:
+		text += fmt.Sprintf("The lease ends within %v.", cli.Rounded(revoked.GetRemaining()))
+		if b.session().Metadata[cli.LockCountKey] != "" {
+			text += " Nothing stops the work of 'lkactor acquire'."
+		}
+		text += "\nIf its work has stopped, pass the lock on at once: " + b.revokeCommand(true)
+	}
+	_ = out.Print(revocation(b.session(), b.lock, b.token(), revoked), "%s", text) // Run reports a failed write
+	return nil
+}
+
+// plainWord matches the names that need no quotes in a shell.
+var plainWord = regexp.MustCompile(`^[\w./:@+-]+$`)
+
+// revokeCommand returns the shell command that revokes exactly b. A name that cannot be shown on a
+// terminal is left for the user to fill in.
+func (b *blocker) revokeCommand(force bool) string {
+	words := []string{"lkactor", "revoke"}
+	if force {
+		words = append(words, "--force")
+	}
+	words = append(words, "--token", fmt.Sprint(b.token()))
+	if strings.HasPrefix(b.lock, "-") {
+		words = append(words, "--")
+	}
+	switch {
+	case plainWord.MatchString(b.lock):
+		words = append(words, b.lock)
+	case strings.ContainsFunc(b.lock, escape.Hidden):
+		words = append(words, `"${LOCK:?}"`)
+	default:
+		words = append(words, "'"+strings.ReplaceAll(b.lock, "'", `'\''`)+"'")
+	}
+	return strings.Join(words, " ")
 }
 
 func revokeSession(ctx context.Context, c *client.Client, out *cli.Reporter, idOrName string, force bool) error {
@@ -112,6 +196,10 @@ func revokeSession(ctx context.Context, c *client.Client, out *cli.Reporter, idO
 	}
 
 	info := sessions[0].Info
+	if force && idOrName != info.Id {
+		return cli.Exitf(cli.ExitUsage, "%s\nFor %s, run:\n  lkactor revoke --force --session %s",
+			inexactForce, cli.HolderLabel(info), escape.Terminal(info.Id))
+	}
 	leases, err := c.RevokeSession(ctx, info.Id, force)
 	// If a forced revocation was retried, the first attempt may already have ended the session.
 	if err != nil && !errors.Is(err, client.ErrSessionNotFound) {

@@ -28,7 +28,8 @@ func NewWhy() *cobra.Command {
 		Long: `Show the lock that a session is waiting for, its holders, what they are waiting
 for, and so on. The argument is a session ID, a session name (--name of
 'lkactor run') or a lock name. The output ends with the other sessions that it
-blocks, directly or through other sessions.
+blocks, directly or through other sessions. Below the root blocker is the
+command that revokes exactly its lease.
 
 Without an argument, list up to 10 root blockers: the sessions that others wait
 for and that are not waiting themselves. The one with the LONGEST WAIT behind it
@@ -83,7 +84,7 @@ the job's usual duration, the job probably hangs.`,
 		}
 		text := strings.TrimSuffix(tree.text.String(), "\n")
 		if tree.blocker != nil {
-			text = fmt.Sprintf("blocked by %s\n\n%s", tree.blocker, text)
+			text = fmt.Sprintf("blocked by %s\n%s\n\n%s", tree.blocker, tree.blocker.remedy(), text)
 		}
 		fields := cli.Fields{"blocker": tree.blocker, "locks": tree.locks, "refusingLeases": tree.refusing}
 		return out.Print(fields, "%s", text)

@@ -40,6 +40,21 @@ func (b *blocker) session() *pb.SessionInfo {
 	return b.minHold.GetSession()
 }
 
+func (b *blocker) token() int64 {
+	if b.holder != nil {
+		return b.holder.GetLease().GetToken()
+	}
+	return b.minHold.GetToken()
+}
+
+// remedy says how to end exactly this lease or minimum hold.
+func (b *blocker) remedy() string {
+	if b.minHold != nil {
+		return "to clear it: " + b.revokeCommand(true)
+	}
+	return "to stop it: " + b.revokeCommand(false)
+}
+
 func (b *blocker) String() string {
 	if b.minHold != nil {
 		return "the minimum hold on " + escape.Terminal(b.lock)

@@ -1,0 +1,79 @@
+//go:build linux && integration
+
+package e2e
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+)
+
+func TestRecipesPage(t *testing.T) {
+	t.Parallel()
+	blocks := parseBlocks(readDocument(t, "docs/guides/recipes.md"))
+	wantBlocks(t, blocks, 8, 1)
+	script := func(text string) string { return blocks[blockWith(t, blocks, text)].script }
+	withJob := func(t *testing.T, job string) *shell {
+		sh, _ := newServer(t)
+		sh.write("job", "#!/bin/sh\n"+job+"\n")
+		sh.run("chmod +x job", 0, "")
+		return sh
+	}
+
+	t.Run("starts per period", func(t *testing.T) {
+		sh := withJob(t, "lkactor locks")
+		// The hold must outlast the test, even on a busy machine.
+		gate := strings.Replace(script("rate/api"), " 6s ", " 1h ", 1)
+		sh.run(gate, 0, `\nrate/api +min-hold `)
+		sh.run(strings.Replace(gate, " -- ", " --wait 0s -- ", 1), 75, "minimum hold")
+		next := sh.startScript(gate)
+		sh.await("lkactor locks", "waiting")
+		sh.run("lkactor revoke --force --token 1 rate/api", 0, "Cleared")
+		next.exits(0, `\nrate/api +min-hold .* 2 `)
+	})
+
+	t.Run("pause after each run", func(t *testing.T) {
+		sh := withJob(t, "lkactor locks; exit 3")
+		const duringRun = `LOCK.*\ncrawl +held .*\n$`
+		sh.run(script("crawl"), 3, "^"+duringRun)
+		sh.run("lkactor locks", 0, `^LOCK.*\ncrawl/pause +min-hold .* [45]m\d+s\n$`)
+		next := sh.startScript(script("crawl"))
+		sh.await("lkactor locks", "crawl/pause +waiting")
+		sh.run("lkactor revoke --force --token 2 crawl/pause", 0, "Cleared")
+		next.exits(3, duringRun)
+	})
+
+	t.Run("drain", func(t *testing.T) {
+		sh := withJob(t, "")
+		running := sh.holder("--semaphore gpus=4")
+		drain := sh.startScript(script("drain.new"))
+		sh.await("lkactor locks", "waiting +exclusive")
+		later := sh.waiter("later", "--semaphore gpus=4")
+		running.finish(0, "")
+		drain.exits(0, "")
+		sh.run("lkactor locks", 0, `\ngpus +held +exclusive .*driver upgrade.*\ngpus +waiting +limit-4 +later `)
+		sh.run(script("lkactor release"), 0, "")
+		later.finish(0, "token=3")
+	})
+
+	t.Run("running time", func(t *testing.T) {
+		sh := withJob(t, "sleep 1000")
+		sh.run(strings.Replace(script("timeout"), " 30m ", " 0.1s ", 1), 124, "timeout: sending signal")
+		sh.run("lkactor locks", 0, "^No locks found")
+	})
+
+	t.Run("break a lock", func(t *testing.T) {
+		sh := withJob(t, "")
+		sh.run("lkactor acquire --lock warehouse --name loader --ttl 1h", 0, "")
+		look := blocks[blockWith(t, blocks, "lkactor locks")]
+		// The widths of the columns depend on the name of the host.
+		sh.run(look.script, 0, regexp.MustCompile(` +`).ReplaceAllString(look.outputPattern(), " *"))
+		successor := sh.waiter("loader", "--lock warehouse")
+		sh.run("lkactor why warehouse", 0, "to stop it: "+script("revoke --token"))
+		sh.run(script("revoke --token"), 0, "at once: "+script("--force"))
+		sh.run(script("--force"), 0, "^Revoked")
+		sh.run(script("revoke --token"), 1, "nothing was revoked")
+		sh.run(script("--force"), 1, "nothing was revoked")
+		successor.finish(0, "token=2")
+	})
+}
