@@ -8,9 +8,11 @@ docs/reference/rules.md.
 """
 
 from ._client import Client as Client
+from ._decorator import current_lease as current_lease
 from ._lease import Lease as Lease
 from ._lock import Lock as Lock
 from ._session import Session as Session
 from ._sql import create_fence_table as create_fence_table
 from ._sql import fenced as fenced
+from ._state import LockState as LockState
 from .errors import *

@@ -11,7 +11,7 @@ from ._clock import Waiter, run, wait_blocking, wait_in_asyncio
 P = ParamSpec("P")
 T = TypeVar("T")
 
-NO_DECORATORS = "lkactor has no decorators; use a with statement inside the function"
+NO_DECORATORS = "this is not a decorator; use @client.with_lock, or a with statement inside the function"
 
 
 class Block(Generic[T]):

@@ -4,18 +4,24 @@ import os
 import socket
 import sys
 import warnings
-from collections.abc import AsyncIterator, Iterable, Mapping
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from dataclasses import replace
+from functools import partial
+from typing import Any, ClassVar, overload
 
 from ._block import Block, scope
 from ._clock import Waiter, now, run, wait_blocking
+from ._decorator import Decorator, SkippingDecorator, decorate
 from ._dispatcher import Call
 from ._lease import Lease
-from ._lock import Lock, in_name_order
+from ._lock import Lock, check_seconds, in_name_order
 from ._loop import check_can_call
 from ._native import uwsgi_blocks_threads
 from ._session import Options, Session, only_lease
+from ._state import LockState, lock_state
 from ._tasks import NOBODY, Caller, current_caller
 from ._transport import Transport
+from ._turn import RESERVED_PREFIX, Turn, check_locks, check_once_value
 from ._wire import Message, duration
 from .errors import Error
 
@@ -37,13 +43,16 @@ class Client:
         server: Comma-separated host:port list (LKACTOR_SERVER, default 127.0.0.1:7411).
         name: The label of this client's sessions (default: the name of the script).
         ttl: How many seconds a session outlives its last keepalive, from 0.1 to 86,400 (N1).
-        metadata: Session metadata, in addition to host and pid.
+        metadata: Session metadata, in addition to host and pid. No key may begin with "lkactor.".
         connect_timeout: How many seconds to try to reach the service before UnavailableError.
         api_key_file: A file with the API key (LKACTOR_API_KEY_FILE).
         ca: A CA bundle for verifying the server (LKACTOR_CA, default: system roots).
         cert: A client certificate file (LKACTOR_CERT).
         key: The private key file for cert (LKACTOR_KEY).
     """
+
+    # The fixture of lkactor.testing sets this, to redirect even the clients that already exist.
+    _test_transport: ClassVar[Transport | None] = None
 
     def __init__(
         self,
@@ -58,8 +67,11 @@ class Client:
         cert: _File = None,
         key: _File = None,
     ) -> None:
-        if not 0.1 <= ttl <= 86400:
-            raise ValueError("ttl must be between 0.1 and 86400 seconds")
+        check_seconds("ttl", ttl, 0.1, 86400)
+        check_seconds("connect_timeout", connect_timeout)
+        for label in metadata or {}:
+            if str(label).startswith(RESERVED_PREFIX):
+                raise ValueError(f"metadata key {label!r}: the prefix {RESERVED_PREFIX!r} is reserved; rename the key")
         if uwsgi_blocks_threads():
             # This is no error, because locks within a request work. Unlike the logger, a warning
             # is visible without any configuration.
@@ -72,7 +84,7 @@ class Client:
         self._ttl = ttl
         self._metadata = dict(metadata or {})
         self._connect_timeout = connect_timeout
-        self._transport = Transport(
+        self._own_transport = Transport(
             server or os.getenv("LKACTOR_SERVER") or "127.0.0.1:7411",
             ca=_path(ca, "LKACTOR_CA"),
             cert=_path(cert, "LKACTOR_CERT"),
@@ -90,6 +102,8 @@ class Client:
         limit: int = 0,
         min_hold: float = 0,
         max_queue: int = 0,
+        latest: bool = False,
+        once: str | None = None,
     ) -> Block[Lease]:
         """Hold a lock for the duration of a with or async with block, in a session of its own.
 
@@ -98,13 +112,30 @@ class Client:
         holds, or that a parent "lkactor run" holds, raises AlreadyHeldError.
 
         The timeout is the time in the queue before LockedError, in seconds. 0 tries once, and None
-        waits forever. Lock describes the other options.
+        waits forever. Lock describes shared, limit, min_hold and max_queue.
+
+        With latest, the job gives way to waiting jobs that have this option and arrived later. Once
+        one of them has started its work, ReplacedError is raised instead of running the block. The
+        option cannot be combined with timeout=0 or max_queue.
+
+        With once, AlreadyDoneError is raised instead of running the block if a job has succeeded
+        for this value, of 1 to 64 bytes. A block succeeds if it ends without an exception.
+
+        Both options need an exclusive lock, and record the job in its built-in store. If that fails
+        after the work, NotRecordedError is raised. docs/guides/skipping.md has the guarantees.
         """
         lock = Lock(name, shared=shared, limit=limit, min_hold=min_hold, max_queue=max_queue)
-        options = Options([lock], timeout, releasable=False)
+        options = Options([lock], timeout, releasable=False, latest=latest, once=once)
         return Block(lambda wait: only_lease(self._hold(wait, options)))
 
-    def lock_all(self, locks: Iterable[str | Lock], *, timeout: float | None = None) -> Block[dict[str, Lease]]:
+    def lock_all(
+        self,
+        locks: Iterable[str | Lock],
+        *,
+        timeout: float | None = None,
+        latest: bool = False,
+        once: str | None = None,
+    ) -> Block[dict[str, Lease]]:
         """Like lock, but hold all of the locks or none, and yield their leases by name.
 
         A string stands for an exclusive lock. The locks are acquired in name order, and the call
@@ -114,9 +145,61 @@ class Client:
         The block can release a lease early with Lease.release, and go on under the others. To
         acquire more locks in the block, use Client.session with Session.lock_all and Session.lock.
         A nested Client.lock has another session, which hides deadlocks from the service.
+
+        latest and once need exactly one exclusive lock, which cannot be released early.
         """
-        options = Options(in_name_order(locks), timeout)
+        options = Options(in_name_order(locks), timeout, latest=latest, once=once)
         return Block(lambda wait: self._hold(wait, options))
+
+    @overload
+    def with_lock(
+        self, lock: str | Lock, /, *others: str | Lock, timeout: float | None = None, latest: bool = False
+    ) -> Decorator: ...
+
+    @overload
+    def with_lock(
+        self,
+        lock: str | Lock,
+        /,
+        *others: str | Lock,
+        timeout: float | None = None,
+        latest: bool = False,
+        once: Callable[..., str] | None,
+    ) -> SkippingDecorator: ...
+
+    def with_lock(
+        self,
+        lock: str | Lock,
+        /,
+        *others: str | Lock,
+        timeout: float | None = None,
+        latest: bool = False,
+        once: Callable[..., str] | None = None,
+    ) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
+        """Return a decorator that runs each call of a plain or async function as in lock_all.
+
+        The function gets its leases from current_lease. Generators raise TypeError.
+
+        once receives the arguments of each call and returns its value. If a job has succeeded for
+        that value, the call is skipped and returns None. All other errors are those of lock_all.
+        """
+        options = Options(in_name_order([lock, *others]), timeout, latest=latest)
+        if once is not None:
+            check_locks("once", options.locks)
+            if not callable(once):
+                raise TypeError(
+                    f"once={once!r} would be the same for every call; "
+                    "pass a function of the call's arguments, such as once=lambda day: day"
+                )
+
+        def new_block(*args: Any, **kwargs: Any) -> Block[dict[str, Lease]]:
+            value = None
+            if once is not None:
+                value = once(*args, **kwargs)
+                check_once_value(value)  # None must not switch the option off
+            return Block(partial(self._hold, options=replace(options, once=value)))
+
+        return partial(decorate, new_block=new_block)
 
     def acquire(
         self,
@@ -155,6 +238,10 @@ class Client:
         """
         return Block(self._open_shared)
 
+    def get_lock(self, name: str) -> LockState:
+        """Return who holds and awaits a lock, without acquiring it. This needs the viewer role."""
+        return lock_state(name, self._call("GetLock", {"lock": name})["lock"])
+
     def read(self, lock: str, key: str) -> str | None:
         """Return a value from the built-in store, or None if the key has none (N12)."""
         return self._call("Read", {"lock": lock, "key": key}).get("value")
@@ -167,6 +254,10 @@ class Client:
         """Delete a key, if it exists. It is fenced like write and raises the same errors."""
         self._call("Delete", {"lock": lock, "key": key, "token": token})
 
+    @property
+    def _transport(self) -> Transport:
+        return self._test_transport or self._own_transport
+
     def _call(self, method: str, body: Message) -> Message:
         check_can_call()
         deadline = now() + self._connect_timeout
@@ -175,7 +266,10 @@ class Client:
     @scope
     async def _hold(self, wait: Waiter, options: Options) -> AsyncIterator[dict[str, Lease]]:
         owner = current_caller(wait) if options.owned else NOBODY
-        async with self._open(wait, owner) as session, session._hold(wait, options, close=True) as leases:
+        turn = None
+        if options.latest or options.once:
+            turn = Turn(self._transport, options.locks, options.latest, options.once)
+        async with self._open(wait, owner, turn) as session, session._hold(wait, options, close=True) as leases:
             yield leases
 
     @scope
@@ -189,10 +283,12 @@ class Client:
                 raise Error(f"session {session.id} is left to expire, because a block is still using its locks")
 
     @scope
-    async def _open(self, wait: Waiter, owner: Caller) -> AsyncIterator[Session]:
+    async def _open(self, wait: Waiter, owner: Caller, turn: Turn | None = None) -> AsyncIterator[Session]:
         metadata = {"host": socket.gethostname(), "pid": str(os.getpid())} | self._metadata
+        if turn:
+            metadata |= turn.metadata()
         body = {"name": self._name, "ttl": duration(self._ttl), "metadata": metadata}
-        session = Session(self._transport, self._ttl, self._connect_timeout, owner)
+        session = Session(self._transport, self._ttl, self._connect_timeout, owner, turn)
         try:
             await session._open(wait, body)
             yield session

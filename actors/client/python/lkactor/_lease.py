@@ -92,7 +92,8 @@ class Lease:
         the end of its block still fails. It waits up to 3 s for the service, unless the lease is
         from an async with.
 
-        Client.lock holds its lock until the block ends, so its lease raises RuntimeError.
+        Client.lock holds its lock until the block ends, so its lease raises RuntimeError. So does
+        the exclusive lease of a job with latest or once.
         """
         if self._release is None:
             raise RuntimeError(

@@ -1,5 +1,6 @@
 """What a job asks for: locks, each with its own options."""
 
+import math
 from collections.abc import Iterable
 from dataclasses import KW_ONLY, dataclass
 
@@ -36,12 +37,7 @@ class Lock:
                 raise ValueError(
                     f"lock {self.name!r}: {option} must be an integer between 0 and {MAX_COUNT}, not {value!r}"
                 )
-        is_number = isinstance(self.min_hold, (int, float)) and not isinstance(self.min_hold, bool)
-        if not is_number or not 0 <= self.min_hold <= MAX_MIN_HOLD:
-            raise ValueError(
-                f"lock {self.name!r}: min_hold must be a number of seconds between 0 and {MAX_MIN_HOLD}, "
-                f"not {self.min_hold!r}"
-            )
+        check_seconds(f"lock {self.name!r}: min_hold", self.min_hold, 0, MAX_MIN_HOLD)
         if self.limit:
             object.__setattr__(self, "shared", True)  # so that both spellings are equal
         if self.shared and self.min_hold:
@@ -62,6 +58,13 @@ class Lock:
             "minHold": duration(self.min_hold),
             "maxQueue": self.max_queue,
         }
+
+
+def check_seconds(option: str, value: object, least: float = 0, most: float = math.inf) -> None:
+    """Raise ValueError unless the value of an option is a duration within the bounds."""
+    if isinstance(value, bool) or not isinstance(value, (int, float)) or not least <= value <= most:
+        bounds = f"between {least} and {most}" if most < math.inf else "that is not negative"
+        raise ValueError(f"{option} must be a number of seconds {bounds}, not {value!r}")
 
 
 def in_name_order(items: Iterable[str | Lock]) -> list[Lock]:

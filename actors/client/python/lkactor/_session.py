@@ -22,12 +22,14 @@ from ._clock import MAX_WAIT, Flag, Waiter, now, run, wait_in_asyncio
 from ._dispatcher import MAX_BACKOFF, Call, Result
 from ._keepalive import KeepAliveRecord
 from ._lease import CLOSED, LOOP_CLOSED, RELEASED, REVOKED_BY_FORCE, Cause, Lease, Loss, unreleased
-from ._lock import Lock, in_name_order
+from ._lock import Lock, check_seconds, in_name_order
 from ._log import log, logger
 from ._loop import check_can_call, in_background, start, wait_in_background
 from ._native import new_mutex
+from ._state import lock_state
 from ._tasks import NOBODY, Caller, cancel_on_loss, current_caller
 from ._transport import Transport
+from ._turn import Turn, check_latest, check_locks, check_once_value
 from ._wire import QUEUED, Message, duration
 
 CLEANUP_TIMEOUT = 3.0  # how long the application waits for a release, or for a session to close
@@ -52,10 +54,17 @@ class Options:
     timeout: float | None
     owned: bool = True  # the locks belong to the calling thread or task
     releasable: bool = True  # the block may release a lease and go on
+    latest: bool = False
+    once: str | None = None
 
     def __post_init__(self) -> None:
-        if not (self.timeout or 0) >= 0:
-            raise ValueError("timeout must not be negative or NaN")
+        if self.timeout is not None:
+            check_seconds("timeout", self.timeout)
+        if self.latest:
+            check_latest(self.locks, self.timeout)
+        if self.once is not None:
+            check_locks("once", self.locks)
+            check_once_value(self.once)
 
 
 @dataclass(eq=False)
@@ -121,13 +130,16 @@ _starting: set[_Request] = set()
 class Session:
     """An owner of leases, created by Client.session. Those who share it acquire in turn."""
 
-    def __init__(self, transport: Transport, ttl: float, connect_timeout: float, owner: Caller) -> None:
+    def __init__(
+        self, transport: Transport, ttl: float, connect_timeout: float, owner: Caller, turn: Turn | None
+    ) -> None:
         self.id = ""
         self._name = ""
         self._transport = transport
         self._ttl = ttl
         self._connect_timeout = connect_timeout
         self._owner = owner
+        self._turn = turn  # set if the session belongs to one job with latest or once
         self._pid = os.getpid()
         self._keepalives = KeepAliveRecord(ttl, now(), transport.problem)
         self._opened = Flag()
@@ -199,6 +211,9 @@ class Session:
         deadline = math.inf if options.timeout is None else now() + options.timeout
         caller = current_caller(wait)
         report = _WaitReport()
+        turn = self._turn
+        if turn:
+            await turn.learn_rank(partial(self._send, wait), self.id)
         while True:
             requests = tuple(_Request(lock.name, lock.shared, self.id, caller) for lock in options.locks)
             try:
@@ -206,10 +221,14 @@ class Session:
                     leases = []
                     for request, lock in zip(requests, options.locks):
                         lease = await self._acquire(wait, request, lock._message(), deadline, report)
-                        if options.releasable:
+                        if turn and lock.name == turn.lock:
+                            lease._release = turn.refuse_release
+                        elif options.releasable:
                             lease._release = partial(self._release, wait, request, lease)
                         leases.append(lease)
                         report.granted(lease)
+                    if turn and not await turn.may_start(partial(self._send, wait), leases):
+                        continue  # to the end of the queue, behind the newer job
                     with self._mutex:  # a close either sees this block or has stopped its leases
                         for lease in leases:
                             lease.check()
@@ -226,19 +245,21 @@ class Session:
                 if options.owned:  # Client.acquire has no block that could stop
                     self._blocks.add(requests)
                 watch = cancel_on_loss(leases) if wait is wait_in_asyncio else nullcontext()
-                with watch:
-                    yield {lease.lock: lease for lease in leases}
-                self._blocks.discard(requests)
-                if self._has_threads():
+                async with self._recording(wait, turn) if turn else nullcontext():
+                    with watch:
+                        yield {lease.lock: lease for lease in leases}
+                    self._blocks.discard(requests)
+                    if not self._has_threads():
+                        return
                     held = unreleased(leases)
                     for lease in held:
                         lease.check()
-                    if not self._blocks:  # otherwise an enclosing block may still be aborted
-                        with self._mutex:
-                            self._aborts = 0
-                    if close:
-                        response = await self._close(wait)
-                        _check_closed(held, response)
+                if not self._blocks:  # otherwise an enclosing block may still be aborted
+                    with self._mutex:
+                        self._aborts = 0
+                if close:
+                    response = await self._close(wait)
+                    _check_closed(held, response)
                 return
             finally:
                 for request in requests:
@@ -246,6 +267,27 @@ class Session:
                 self._blocks.discard(requests)
                 self._finish(requests)
                 await self._wait_for_clean_up(wait, requests)
+
+    @scope
+    async def _recording(self, wait: Waiter, turn: Turn) -> AsyncIterator[None]:
+        """Record the start of the enclosed work, and its success. Its own exception comes first."""
+        turn.work_started()
+        try:
+            yield
+        except BaseException:
+            if self._may_wait(wait):
+                await turn.wait_for_records(wait)
+                failure = turn.failure()
+                if failure:
+                    log(logging.WARNING, "%s", failure)
+            raise
+        if self._has_threads():
+            turn.work_succeeded()
+        if self._may_wait(wait):
+            await turn.wait_for_records(wait)
+            failure = turn.failure()
+            if failure:
+                raise failure
 
     def _release(self, wait: Waiter, request: _Request, lease: Lease) -> None:
         """Release one lease of a running block. wait is the block's waiter."""
@@ -599,6 +641,8 @@ class Session:
         """Release a request's lease or cancel it, until that succeeds or the session ends."""
         if request.lease:
             request.lease._stop(RELEASED)
+        if self._turn:  # the application may have been interrupted while it waited for them
+            await self._turn.wait_for_records(wait_in_background)
         logged = False
         while not self._ended:
             call = request.clean_up_call()
@@ -659,6 +703,8 @@ class Session:
                 body["expired"] = True  # N7
             unused = [request for request in self._requests if not request.started]
         _starting.difference_update(unused)
+        if self._turn:
+            await self._turn.wait_for_records(wait_in_background)
 
         # The application waits less long, but a lock should not stay held because of a failover.
         deadline = now() + max(CLEANUP_TIMEOUT, min(self._ttl, self._connect_timeout))
@@ -688,6 +734,11 @@ class Session:
         except errors.SessionEndedError:
             self._end(Loss(Cause.SESSION_ENDED, "the session has ended"))
             raise
+
+    async def _send(self, wait: Waiter, call: Call) -> Message:
+        """Return the response to a call, which has connect_timeout to reach the service."""
+        result = await self._call(wait, call, now() + self._connect_timeout)
+        return result.response
 
     async def _wait(self, wait: Waiter, condition: Callable[[], bool], deadline: float) -> bool:
         """Wait until the session ends or condition holds under the mutex. False means timeout."""
@@ -770,18 +821,14 @@ def _stop_leases(requests: Iterable[_Request], loss: Loss) -> None:
 
 
 def _locked_error(lock: str, response: Message) -> errors.LockedError:
-    def holder(session: Message, lease: Message) -> errors.Holder:
-        name = session.get("name", "")
-        return errors.Holder(name, int(lease["token"]), session.get("metadata", {}), session.get("user", ""))
-
-    holders = tuple(holder(h["session"], h["lease"]) for h in response.get("holders", []))
-    state = "held by"
-    hold = response.get("minHold")
-    if hold and not holders:
-        holders = (holder(hold["session"], hold),)
-        state = "in the minimum hold of"
+    state = lock_state(lock, response)
+    holders = state.holders
+    relation = "held by"
+    if state.min_hold and not holders:
+        holders = (state.min_hold,)
+        relation = "in the minimum hold of"
     names = ", ".join(map(str, holders))
-    return errors.LockedError(f"lock {lock!r} is {state} {names}", lock, holders)
+    return errors.LockedError(f"lock {lock!r} is {relation} {names}", lock, holders)
 
 
 def _wait_edge(edge: Message) -> errors.WaitEdge:

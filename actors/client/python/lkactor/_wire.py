@@ -33,6 +33,10 @@ PROXY_ERRORS = {400: "INVALID_ARGUMENT", 413: "INVALID_ARGUMENT", 429: "NOT_LOGG
 INTEGER = r"\d{1,20}"
 LEASE = {"lock": str, "token": INTEGER, "remaining?": r"-?\d+(\.\d+)?s"}
 SESSION = {"metadata?": dict}
+HOLDERS = {
+    "holders?": [{"session": SESSION, "lease": {"token": INTEGER}}],
+    "minHold?": {"session": SESSION, "token": INTEGER},
+}
 SHAPES = {
     "OpenSession": {"sessionId": str},
     "KeepAlive": {"leases?": [LEASE], "lastSeq": INTEGER},
@@ -42,11 +46,11 @@ SHAPES = {
     "Acquire": {
         "status": "ACQUIRE_STATUS_.+",
         "lease?": LEASE,
-        "holders?": [{"session": SESSION, "lease": {"token": INTEGER}}],
-        "minHold?": {"session": SESSION, "token": INTEGER},
+        **HOLDERS,
         "cycle?": [{"waiter": SESSION, "lock": str, "blocker": SESSION}],
     },
     "GetSession": {"session": {"leases?": [{"lock": str}]}},
+    "GetLock": {"lock": {**HOLDERS, "waiters?": [{"session": SESSION}]}},
     "ListEvents": {"revision": INTEGER},
 }
 

@@ -3,6 +3,17 @@
 import typing as _typing
 
 
+class SessionInfo(_typing.NamedTuple):
+    """The name, metadata and user of a session."""
+
+    name: str
+    metadata: dict[str, str]
+    user: str = ""
+
+    def __str__(self) -> str:
+        return _describe(self, [])
+
+
 class Holder(_typing.NamedTuple):
     """The name, metadata and user of a session that holds a lock, and its token."""
 
@@ -12,12 +23,16 @@ class Holder(_typing.NamedTuple):
     user: str = ""
 
     def __str__(self) -> str:
-        details = [f"token {self.token}"]
-        details += [f"{key} {self.metadata[key]}" for key in ("host", "pid") if key in self.metadata]
-        if self.user:
-            details.append(f"user {self.user!r}")
-        details += [f"{key} {self.metadata[key]!r}" for key in ("login", "reason") if key in self.metadata]
-        return f"{self.name!r} ({', '.join(details)})"
+        return _describe(self, [f"token {self.token}"])
+
+
+def _describe(session: SessionInfo | Holder, details: list[str]) -> str:
+    metadata = session.metadata
+    details += [f"{key} {metadata[key]}" for key in ("host", "pid") if key in metadata]
+    if session.user:
+        details.append(f"user {session.user!r}")
+    details += [f"{key} {metadata[key]!r}" for key in ("login", "reason") if key in metadata]
+    return f"{session.name!r} ({', '.join(details)})" if details else repr(session.name)
 
 
 class WaitEdge(_typing.NamedTuple):
@@ -52,6 +67,31 @@ class LockedError(Error):
         super().__init__(message)
         self.lock = lock
         self.holders = holders
+
+
+class ReplacedError(Error):
+    """A job with latest did not run, because the newer job in by has started its work."""
+
+    def __init__(self, message: str, lock: str = "", by: SessionInfo = SessionInfo("", {})) -> None:
+        super().__init__(message)
+        self.lock = lock
+        self.by = by
+
+
+class AlreadyDoneError(Error):
+    """A block with once did not run, because a job has already succeeded for value."""
+
+    def __init__(self, message: str, lock: str = "", value: str = "") -> None:
+        super().__init__(message)
+        self.lock = lock
+        self.value = value
+
+
+class NotRecordedError(Error):
+    """The work succeeded, but the service may not know.
+
+    With once, the work may be repeated. With latest, an older job may still run after it.
+    """
 
 
 class AlreadyHeldError(Error):

@@ -221,6 +221,8 @@ class Simulation:
                 return {"released": leases.pop(body.get("lock"), None) is not None}
             case "CancelAcquire":
                 return status("CANCELED")
+            case "GetLock":
+                return {"lock": {}}
             case "ListEvents":
                 return {"revision": "0"}
             case "KeepAlive" | "CloseSession":

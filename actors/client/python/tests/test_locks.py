@@ -15,7 +15,8 @@ from lkactor import Lock
 
 
 def test_readme_examples(client):
-    exec("\n".join(code for code in EXAMPLES if "psycopg" not in code), {"__name__": "__main__"})
+    examples = [code for code in EXAMPLES if "psycopg" not in code and "pytest" not in code]
+    exec("\n".join(examples), {"__name__": "__main__"})
     assert client.read("imports", "next") == "3"
 
 
@@ -52,7 +53,32 @@ def test_blocks_are_not_decorators(client):
     with client.session() as session:
         locks = [client.lock("a"), client.lock_all(["a"]), session.lock("a"), session.lock_all(["a"])]
         for block in *locks, client.session(), lkactor.fenced(None, ("a", 1)):
-            pytest.raises(TypeError, block, print).match("with statement")
+            pytest.raises(TypeError, block, print).match("@client.with_lock, or a with statement")
+
+
+@pytest.mark.parametrize("value", ["8", True, -1, float("nan")])
+def test_durations_must_be_numbers_of_seconds(value):
+    for option in "ttl", "connect_timeout":
+        pytest.raises(ValueError, lkactor.Client, **{option: value}).match(f"^{option} must be a number of seconds")
+    client = lkactor.Client()
+    for call in client.lock, client.acquire, client.with_lock:
+        pytest.raises(ValueError, call, "a", timeout=value).match(f"^timeout must be a number of .*, not {value!r}")
+
+
+def test_get_lock_names_holders_and_waiters_without_acquiring(server, client):
+    free = client.get_lock("a")
+    assert (free, free.locked) == (lkactor.LockState("a", (), 0, (), 0, None), False)
+    with client.lock("a") as lease:
+        assert lease.token == 1
+        waiter = background(token, lkactor.Client(name="next", metadata={"team": "x"}), "a", min_hold=3600)
+        server.await_counts("a", 1, 1)
+        state = client.get_lock("a")
+    assert (state.locked, state.holder_count, state.waiter_count) == (True, 1, 1)
+    assert [(holder.name, holder.token) for holder in state.holders] == [("etl", 1)]
+    assert [(info.name, info.metadata["team"]) for info in state.waiters] == [("next", "x")]
+    waiter.result(TIMEOUT)
+    state = client.get_lock("a")
+    assert (state.locked, state.holders, state.min_hold.name, state.min_hold.token) == (True, (), "next", 2)
 
 
 def test_semaphore(client):

@@ -1,0 +1,108 @@
+"""Functions that hold locks during each call."""
+
+import inspect
+from collections.abc import Callable, Coroutine, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
+from functools import wraps
+from typing import Any, ParamSpec, Protocol, TypeVar, overload
+
+from ._block import Block
+from ._lease import Lease
+from .errors import AlreadyDoneError
+
+P = ParamSpec("P")
+R = TypeVar("R")
+
+_leases: ContextVar[Mapping[str, Lease]] = ContextVar("lkactor leases")
+
+
+class Decorator(Protocol):
+    """Keeps the type of a function."""
+
+    def __call__(self, function: Callable[P, R], /) -> Callable[P, R]: ...
+
+
+class SkippingDecorator(Protocol):
+    """Adds None, for a skipped call, to the results of a function."""
+
+    @overload
+    def __call__(  # type: ignore[overload-overlap, unused-ignore]
+        self, function: Callable[P, Coroutine[Any, Any, R]], /
+    ) -> Callable[P, Coroutine[Any, Any, R | None]]: ...
+
+    @overload
+    def __call__(self, function: Callable[P, R], /) -> Callable[P, R | None]: ...
+
+
+def current_lease(lock: str) -> Lease:
+    """Return the lease that an enclosing call of a Client.with_lock function has on a lock.
+
+    This also works in the tasks that the function creates and under asyncio.to_thread, but not on
+    other threads. It raises LookupError if there is no such call.
+    """
+    lease = _leases.get({}).get(lock)
+    if lease is None:
+        raise LookupError(f"lock {lock!r} is not held by an enclosing function with @client.with_lock")
+    return lease
+
+
+def decorate(function: Callable[..., Any], new_block: Callable[..., Block[dict[str, Lease]]]) -> Callable[..., Any]:
+    """Run each call of function in the block that new_block returns for the same arguments."""
+    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+        raise _runs_later(function)
+
+    @wraps(function)
+    def call(*args: Any, **kwargs: Any) -> Any:
+        block = new_block(*args, **kwargs)
+        leases = None
+        try:
+            with block as leases, _exposing(leases):
+                return _finished(function, function(*args, **kwargs))
+        except AlreadyDoneError:
+            if leases is not None:  # the error is from another job inside the function
+                raise
+        return None
+
+    @wraps(function)
+    async def call_async(*args: Any, **kwargs: Any) -> Any:
+        block = new_block(*args, **kwargs)
+        leases = None
+        try:
+            async with block as leases:
+                with _exposing(leases):
+                    return await function(*args, **kwargs)
+        except AlreadyDoneError:
+            if leases is not None:
+                raise
+        return None
+
+    return call_async if inspect.iscoroutinefunction(function) else call
+
+
+@contextmanager
+def _exposing(leases: dict[str, Lease]) -> Iterator[None]:
+    previous = _leases.get({})
+    token = _leases.set({**previous, **leases})
+    try:
+        yield
+    finally:
+        with suppress(ValueError):  # the garbage collector is ending a task from another context
+            _leases.reset(token)
+
+
+def _finished(function: object, result: R) -> R:
+    """Return result, unless it is work that another decorator has disguised as a plain function."""
+    if inspect.iscoroutine(result):
+        result.close()
+        raise _runs_later(function)
+    if inspect.isgenerator(result) or inspect.isasyncgen(result):
+        raise _runs_later(function)
+    return result
+
+
+def _runs_later(function: object) -> TypeError:
+    return TypeError(
+        f"{getattr(function, '__qualname__', function)} returns a generator or coroutine, which would run after its "
+        "locks are released; put with_lock directly on a def or async def without yield, or use a with statement"
+    )
