@@ -1,9 +1,21 @@
 // Package sequencer implements the sequencer actor, which puts all operations in one global order.
 // The package is plumbing, with no compatibility promise.
 //
-// The actor ([Spawn]) queues each request in a lane, stamps it, logs it through a [Journal],
-// applies it and responds. It also tracks leadership and parks long polls. It owns two
-// deterministic parts:
+// The actor ([Spawn]) orders the requests, stamps them with the time, logs them through a
+// [Journal], and forwards them to the state machine:
+//
+//	call ─▶ accept ─▶ queue ─▶ stamp ─▶ log ─▶ apply ─▶ respond
+//	  │                                          │         ▲
+//	  └─▶ relay ─▶ the leader                    └─▶ polls ┘
+//
+// A call that has to wait does so in a part that owns its state and knows nothing of the actor:
+//
+//   - Package internal/admission has the queue. It decides which calls go into the next proposal,
+//     and enforces the quotas.
+//   - Package internal/polls parks the calls that wait for a grant or an event.
+//   - Package internal/relay passes the requests to a follower's PID on to the leader, in order.
+//
+// The state is in two deterministic parts:
 //
 //   - Package machine has the rules. It forwards each operation to the lock actors, the client
 //     actors and the deadlock actor, which are the sequencer's children.

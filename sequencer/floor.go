@@ -26,14 +26,13 @@ func (c *Config) checkTokenFloor() error {
 
 // chooseTokenFloor returns the floor that a new leader must establish before it logs a request
 // (E4). It logs what that means for the next tokens.
-func (a *sequencerActor) chooseTokenFloor() (lease.Token, error) {
-	stats := a.machine.Stats()
+func (c *Config) chooseTokenFloor(stats machine.Stats) (lease.Token, error) {
 	isNew := stats.SessionsOpened == 0
-	floor := a.config.TokenFloor
+	floor := c.TokenFloor
 	if floor == machine.AutoTokenFloor {
 		if !isNew {
 			if stats.ConfiguredFloor == 0 {
-				a.config.Logger.Info("the token floor auto does not apply to existing state; " +
+				c.Logger.Info("the token floor auto does not apply to existing state; " +
 					"to raise its tokens, set the floor to a number")
 			}
 			return 0, nil
@@ -43,16 +42,16 @@ func (a *sequencerActor) chooseTokenFloor() (lease.Token, error) {
 		if err != nil {
 			return 0, err
 		}
-		a.config.Logger.Info("taking the token floor from the clock", "token_floor", floor,
+		c.Logger.Info("taking the token floor from the clock", "token_floor", floor,
 			"date", time.UnixMicro(int64(floor)).UTC().Format(time.RFC3339))
 	}
 
 	if stats.Applied == 0 {
 		firstToken := max(floor, stats.TokenFloor) + 1
-		a.config.Logger.Warn("starting with new state; if this replaces a service that lost its state, "+
+		c.Logger.Warn("starting with new state; if this replaces a service that lost its state, "+
 			"the first token must be higher than all of that service's", "first_token", firstToken)
 	} else if floor > stats.ConfiguredFloor {
-		a.config.Logger.Info("raising the token floor", "token_floor", floor)
+		c.Logger.Info("raising the token floor", "token_floor", floor)
 	}
 	return floor, nil
 }

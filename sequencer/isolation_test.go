@@ -23,6 +23,13 @@ var (
 	bigMetadata = "metadata:{key:'k' value:'" + strings.Repeat("v", request.MaxMetadataBytes-1) + "'}"
 )
 
+// A lane's share of one proposal may cause this much work, plus that of its last call.
+const (
+	searchedEdgesPerShare  = 128 << 10
+	explainedEdgesPerShare = 4096
+	listedLeasesPerShare   = 1024
+)
+
 // backlog sends lines while the journal is stalled, and returns the proposals that result.
 func (h *harness) backlog(lines []string) []*pb.Proposal {
 	h.journal.stall()
@@ -111,7 +118,7 @@ func TestDeadlockSearchesFillOnlyTheirShare(t *testing.T) {
 		first := proposals[0].Commands
 		last := first[len(first)-1]
 		perSearch := int(after.Visits-before.Visits) / len(lines)
-		exceedsShare := len(first)*perSearch > 2*maxLaneCost*edgesPerUnit
+		exceedsShare := len(first)*perSearch > 2*searchedEdgesPerShare
 		if perSearch < chain || exceedsShare || last.User != "other" {
 			t.Errorf("the first proposal has %d searches of %d edges, and ends with %v", len(first), perSearch, last)
 		}
@@ -158,7 +165,7 @@ func TestRepeatedDeadlocksPayForTheirExplanations(t *testing.T) {
 		}
 		h.call("%s", lines[0])
 		first := h.backlog(lines[1:])[0]
-		if n := len(first.Commands); n*chain > maxLaneCost*cycleEdgesPerUnit {
+		if n := len(first.Commands); n*chain > explainedEdgesPerShare {
 			t.Errorf("the first proposal explains %d cycles of %d edges", n, chain)
 		}
 	})
@@ -185,7 +192,7 @@ func TestHarmlessCyclesPayForTheirCheck(t *testing.T) {
 		}
 		h.call("%s", lines[0])
 		first := h.backlog(lines[1:])[0]
-		if n := len(first.Commands); n*chain > maxLaneCost*cycleEdgesPerUnit {
+		if n := len(first.Commands); n*chain > explainedEdgesPerShare {
 			t.Errorf("the first proposal checks %d cycles of %d edges", n, chain)
 		}
 	})
@@ -203,7 +210,7 @@ func TestKeepAlivesPayForLeasesFromTheSameProposal(t *testing.T) {
 		lines = append(lines, slices.Repeat([]string{"a keep_alive"}, 400)...)
 		first := h.backlog(lines)[0]
 		n := strings.Count(describeProposal(first), "keep_alive")
-		if n*leases > 2*maxLaneCost*leasesPerUnit {
+		if n*leases > 2*listedLeasesPerShare {
 			t.Errorf("the first proposal has %d keepalives that list %d leases each", n, leases)
 		}
 	})
@@ -247,7 +254,7 @@ func TestWatchersOverTheReadLimitAreWokenInLaterRounds(t *testing.T) {
 		var rounds []uint64
 		for range 1000 {
 			h.send("- list_events poll_timeout:{seconds:10}", func(*pb.Response) {
-				rounds = append(rounds, h.actor.round)
+				rounds = append(rounds, h.actor.term.lastProposal)
 			})
 		}
 		h.call("a open_session %s", bigMetadata)

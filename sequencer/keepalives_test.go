@@ -14,7 +14,7 @@ func TestN2_HeldKeepAlivesDelayNoOtherRequest(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			h := newHarness(t, Config{Inline: true, Quota: access.Quota{InFlight: inFlight}}, false)
 			h.call("a open_session")
-			for range 3*maxLaneCost - 1 {
+			for range 3*512 - 1 { // enough to fill a lane's share of three proposals
 				h.send("a keep_alive", func(resp *pb.Response) {
 					if err := resp.GetError(); err != nil {
 						t.Errorf("in_flight %d: %v", inFlight, err)

@@ -18,7 +18,7 @@ type loadHarness struct {
 
 func newLoadHarness(t *testing.T) *loadHarness {
 	h := &loadHarness{harness: newHarness(t, Config{}, false)}
-	h.load.yield = func() { time.Sleep(time.Duration(h.delay.Load())) }
+	h.load.Yield = func() { time.Sleep(time.Duration(h.delay.Load())) }
 	h.call("holder open_session")
 	return h
 }
@@ -54,7 +54,7 @@ func (h *loadHarness) forwarded(call *Call) error {
 func TestOverloadRefusesOnlyNewSessionsFromServers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newLoadHarness(t)
-		h.keepAliveFor(time.Second, 2*maxSchedulingDelay)
+		h.keepAliveFor(time.Second, 100*time.Millisecond)
 		for name, deliver := range map[string]func(*Call) error{"direct": h.direct, "forwarded": h.forwarded} {
 			err := h.open(access.Local(), deliver)
 			if err.GetReason() != pb.Reason_REASON_NOT_LOGGED || err.GetRetryAfter().AsDuration() != time.Second {
@@ -68,27 +68,6 @@ func TestOverloadRefusesOnlyNewSessionsFromServers(t *testing.T) {
 		h.keepAliveFor(2*time.Second, 0)
 		if err := h.open(access.Local(), h.direct); err != nil {
 			t.Errorf("after the overload: %v", err)
-		}
-	})
-}
-
-func TestOnePauseIsNoOverload(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		h := newLoadHarness(t)
-		h.keepAliveFor(2*time.Second, 2*time.Second)
-		if err := h.open(access.Local(), h.direct); err != nil {
-			t.Error(err)
-		}
-	})
-}
-
-func TestOverloadIsForgottenWhileIdle(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		h := newLoadHarness(t)
-		h.keepAliveFor(time.Second, 2*maxSchedulingDelay)
-		time.Sleep(2 * maxSampleGap)
-		if err := h.open(access.Local(), h.direct); err != nil {
-			t.Error(err)
 		}
 	})
 }

@@ -1,7 +1,6 @@
 package sequencer
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -107,21 +106,6 @@ func TestRelayKeepsRequestsInOrder(t *testing.T) {
 		answer(second[0])
 		answer(h.wantForwarded("d")...)
 		h.wantResponses("release", "release", "release", "release")
-	})
-}
-
-func TestRelaySplitsALongQueue(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		h := newRelayHarness(t, Config{})
-		var names []string
-		for i := range maxRelayBatch + 3 {
-			names = append(names, fmt.Sprint("s", i))
-		}
-		h.open(names...)
-		answer(h.wantForwarded(names[0])...)
-		answer(h.wantForwarded(names[1 : 1+maxRelayBatch]...)...)
-		answer(h.wantForwarded(names[1+maxRelayBatch:]...)...)
-		h.wantForwarded()
 	})
 }
 

@@ -1,4 +1,4 @@
-package sequencer
+package admission
 
 import (
 	"time"
@@ -22,27 +22,23 @@ const (
 	maxHeldCost = maxLaneCost / 2
 )
 
-// tryToHold holds back a call that is joining a lane, if it is a keepalive that can wait. It
-// returns the instant by which the call must be proposed.
-func (a *sequencerActor) tryToHold(call *Call, l *lane) lease.Instant {
-	req := call.Request.GetKeepAlive()
-	if req == nil || a.config.Journal == nil {
-		return lease.MinInstant
-	}
-	now := a.term.now()
-	session, ok := a.machine.Session(req.SessionId)
+// tryToHold holds back a keepalive that has joined its lane, if it can wait. It returns the instant
+// by which the call must be proposed.
+func (q *Queue) tryToHold(call *Call) lease.Instant {
+	now := q.config.Now()
+	session, ok := q.machine.Session(call.Request.GetKeepAlive().SessionId)
 	ownSession := ok && session.User == call.User.Name
 	if !ownSession || session.Deadline.Sub(now) < lease.Duration(MinRemainingForHold) {
 		return lease.MinInstant
 	}
 
-	if len(a.backlog) == 0 {
-		a.heldCost = 0
+	if len(q.backlog) == 0 {
+		q.heldCost = 0
 	}
-	a.heldCost += 1 + session.Leases/leasesPerUnit
+	q.heldCost += 1 + session.Leases/leasesPerUnit
 	// Held calls count as in flight, and must not make the user's other calls exceed that limit.
-	fillsLane := l.inFlight > call.userState.quota.InFlight/2
-	if a.heldCost > maxHeldCost || fillsLane {
+	fillsLane := call.lane.inFlight > call.account.quota.InFlight/2
+	if q.heldCost > maxHeldCost || fillsLane {
 		return lease.MinInstant
 	}
 	return now.Add(lease.Duration(KeepAliveHold))

@@ -1,4 +1,4 @@
-package sequencer
+package admission
 
 import (
 	"math/bits"
@@ -23,10 +23,13 @@ const (
 	overloadRetryAfter = time.Second
 )
 
-// A loadMeter measures how long a runnable goroutine of this process waits for a processor. Raft
+// A LoadMeter measures how long a runnable goroutine of this process waits for a processor. Raft
 // and keepalives wait in that same queue, whatever has filled it. It is safe for concurrent use.
-type loadMeter struct {
-	yield func() // runtime.Gosched, except in tests
+type LoadMeter struct {
+	// Yield waits for a processor. It is runtime.Gosched, except in tests.
+	Yield func()
+	// OnLimit, if not nil, is called when a call is refused. It must be safe for concurrent use.
+	OnLimit func(user string, err *pb.Error)
 
 	mu       sync.Mutex
 	sampling bool
@@ -34,9 +37,9 @@ type loadMeter struct {
 	slow     uint16    // a bit for each of the latest samples, set if it was slow
 }
 
-// overloaded reports whether the process is overloaded. It takes samples in the background, but
+// Overloaded reports whether the process is overloaded. It takes samples in the background, but
 // only while it is being called, so an idle process does not wake up.
-func (m *loadMeter) overloaded() bool {
+func (m *LoadMeter) Overloaded() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if gap := time.Since(m.sampled); gap >= sampleInterval && !m.sampling {
@@ -49,8 +52,8 @@ func (m *loadMeter) overloaded() bool {
 	return bits.OnesCount16(m.slow) >= minSlowSamples
 }
 
-func (m *loadMeter) sample(began time.Time) {
-	m.yield() // a new goroutine skips the queue, but one that yields goes to its end
+func (m *LoadMeter) sample(began time.Time) {
+	m.Yield() // a new goroutine skips the queue, but one that yields goes to its end
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.sampling = false
@@ -61,15 +64,12 @@ func (m *loadMeter) sample(began time.Time) {
 	}
 }
 
-// Overloaded reports whether this process's goroutines have been waiting too long for a processor.
-func (h *Handle) Overloaded() bool { return h.load.overloaded() }
-
-// admit returns the calls that may proceed. While this process is overloaded, it refuses to open
+// Admit returns the calls that may proceed. While this process is overloaded, it refuses to open
 // sessions for a server's users, so that the open sessions stay alive. Calls without a user come
 // from embedded clients, and are never refused.
-func (h *Handle) admit(calls []*Call) []*Call {
+func (m *LoadMeter) Admit(calls []*Call) []*Call {
 	fromServer := len(calls) > 0 && calls[0].User != nil
-	if !fromServer || !h.Overloaded() {
+	if !fromServer || !m.Overloaded() {
 		return calls
 	}
 	var admitted []*Call
@@ -82,8 +82,8 @@ func (h *Handle) admit(calls []*Call) []*Call {
 			"the service is overloaded and opens no new sessions; retry after %v", overloadRetryAfter)
 		err.Field = "load"
 		err.RetryAfter = durationpb.New(overloadRetryAfter)
-		if h.config.OnLimit != nil {
-			h.config.OnLimit(call.User.Name, err)
+		if m.OnLimit != nil {
+			m.OnLimit(call.User.Name, err)
 		}
 		call.Reply(err.Response())
 	}

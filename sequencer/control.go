@@ -1,0 +1,222 @@
+package sequencer
+
+import (
+	"errors"
+	"fmt"
+	"runtime/debug"
+	"time"
+
+	"github.com/asynkron/protoactor-go/actor"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/feed"
+	"github.com/leasekeeper/lkactor/sequencer/internal/admission"
+	"github.com/leasekeeper/lkactor/sequencer/internal/polls"
+	"github.com/leasekeeper/lkactor/sequencer/internal/relay"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// newActor connects the actor's parts. Those that act on other goroutines do so by sending it a
+// message.
+func newActor(h *Handle) *sequencerActor {
+	a := &sequencerActor{Handle: h, dispatcher: newDispatcher()}
+	a.timer = newTickTimer(func() { h.post(timerFired{}) })
+	a.queue = admission.NewQueue(admission.Config{
+		Quota:          h.config.Quota,
+		HoldKeepAlives: h.config.Journal != nil,
+		Now:            func() lease.Instant { return a.term.now() },
+		OnLimit:        h.config.OnLimit,
+	})
+	a.polls = polls.NewTable(polls.Config{
+		Admission: a.queue,
+		Respond:   a.reply,
+		OnTimeout: func(p *polls.Poll) { h.post(p) },
+	})
+	a.relay = relay.New(relay.Config{
+		MaxQueue:    h.config.Quota.InFlight,
+		Forward:     h.forward,
+		Accept:      a.accept,
+		OnBatchDone: func() { h.post(relayed{}) },
+	})
+	return a
+}
+
+func (a *sequencerActor) start(ctx actor.Context) {
+	a.ctx = ctx
+	if !a.config.Inline {
+		a.children = newChildren(ctx, func(err error) { a.post(stop{engineFailure(err)}) })
+	}
+	if a.config.Replay != nil {
+		a.setMachine(a.config.Replay)
+		return
+	}
+	a.setMachine(machine.NewLive())
+	if a.config.Journal == nil {
+		a.lead(Term{Since: time.Now()})
+	}
+}
+
+// setMachine makes m the state, and moves its actors to children of the sequencer.
+func (a *sequencerActor) setMachine(m *machine.Machine) {
+	a.machine = m
+	a.queue.SetMachine(m)
+	a.polls.SetMachine(m)
+	if a.config.Replay == nil {
+		a.feed = feed.New(m.Stats().Revision)
+		m.Observe(machine.Observer{Event: a.onEvent, Dropped: a.feed.DropLock, Refused: a.onRefusal})
+	}
+	if a.children != nil {
+		m.MoveTo(a.children)
+	}
+}
+
+// handle handles a message whose sender is waiting, and returns the response, if any.
+func (a *sequencerActor) handle(message any) any {
+	switch msg := message.(type) {
+	case applyEntry:
+		return a.applyEntry(msg)
+	case restoreState:
+		a.follow()
+		a.machine.Stop()
+		a.setMachine(msg.state)
+	case becomeLeader:
+		a.config.Logger.Info("became the leader", "term", msg.term.Number)
+		a.lead(msg.term)
+	case enableVersion:
+		if a.term != nil {
+			a.term.version = min(msg.version, machine.ClusterVersion)
+		}
+
+	case getClock:
+		return a.feed.Clock(a.machine)
+	case startSnapshot:
+		return a.machine.Snapshot()
+	case readSnapshot:
+		records, err := msg.snapshot.Next()
+		return snapshotStep{records, err}
+	case closeSnapshot:
+		msg.snapshot.Close()
+
+	case getStats:
+		return a.stats()
+	case getReport:
+		return a.report()
+
+	case replayOperations:
+		for i := range msg.operations {
+			a.machine.Do(&msg.operations[i], &msg.results[i])
+		}
+	}
+	return nil
+}
+
+func (a *sequencerActor) stats() Stats {
+	stats := Stats{Stats: a.machine.Stats(), Leader: a.term != nil}
+	if since := a.machine.OldestRequest(); stats.Leader && since != lease.Never {
+		stats.OldestWait = time.Duration(a.term.now().Sub(since))
+	}
+	if stats.Leader {
+		stats.LongestRefusingHold = a.feed.LongestRefusingHold()
+	}
+	return stats
+}
+
+func (a *sequencerActor) report() Report {
+	report := Report{Stats: a.stats()}
+	if report.Leader {
+		report.Usage = a.queue.Usage()
+	}
+	return report
+}
+
+// lead starts a term.
+func (a *sequencerActor) lead(t Term) {
+	a.follow() // end an earlier term
+	floor, err := a.config.chooseTokenFloor(a.machine.Stats())
+	if err != nil {
+		a.fail(err)
+		return
+	}
+	a.term = &term{Term: t, base: a.machine.Now(), tokenFloor: floor}
+	if a.config.Journal == nil {
+		a.term.version = machine.ClusterVersion // there are no other members to wait for
+	}
+	a.propose()
+}
+
+// endTerm ends the term with the given number, unless it has already ended.
+func (a *sequencerActor) endTerm(number uint64) {
+	if a.term != nil && a.term.Number == number {
+		a.config.Logger.Info("lost leadership", "term", number)
+		a.follow()
+	}
+}
+
+// follow ends the term, if any, because the leader has changed.
+func (a *sequencerActor) follow() {
+	parkedErr := pb.Errorf(pb.Reason_REASON_OUTCOME_UNKNOWN, "the leader changed; repeat the call")
+	a.stepDown(errNoLeader(), parkedErr)
+}
+
+// stepDown ends the term, if any, and fails the queued and parked calls. Proposed calls keep
+// waiting, because the journal may still learn their outcome.
+func (a *sequencerActor) stepDown(queuedErr, parkedErr *pb.Error) {
+	a.term = nil
+	a.timer.stop()
+	a.queue.Fail(queuedErr)
+	a.polls.Fail(parkedErr)
+}
+
+// fail stops the actor because its state can no longer be trusted.
+func (a *sequencerActor) fail(err error) {
+	if a.command != nil {
+		err = fmt.Errorf("command {%.200s}: %w", a.command, err)
+	}
+	if a.entry != "" {
+		err = fmt.Errorf("%s: %w", a.entry, err)
+	}
+	a.shutDown(engineFailure(err))
+}
+
+func engineFailure(cause error) error { return fmt.Errorf("the engine has failed: %w", cause) }
+
+// shutDown fails the queued and parked calls and stops the actor. Any other pending call gets no
+// reply, and its sender must wait for Handle.Done instead.
+func (a *sequencerActor) shutDown(err error) {
+	a.err = err
+	a.outbox.discard()
+	a.ctx.Stop(a.ctx.Self())
+	a.stepDown(stoppedError(err), stoppedError(err))
+	a.relay.Fail(stoppedError(err))
+}
+
+// cleanUp runs when the actor and its children have stopped.
+func (a *sequencerActor) cleanUp() {
+	if a.children != nil {
+		a.children.close()
+	}
+	a.dispatcher.stop()
+	a.markStopped(a.err)
+}
+
+func stoppedError(cause error) *pb.Error { return pb.Errorf(pb.Reason_REASON_STOPPED, "%v", cause) }
+
+// A PanicError is a panic in one of the engine's actors.
+type PanicError struct {
+	Value any    // the argument of panic
+	Stack []byte // the stack of the goroutine that panicked
+}
+
+func (e *PanicError) Error() string { return fmt.Sprint("panic: ", e.Value) }
+
+// panicError converts the result of recover to an error, or nil if there was no panic.
+func panicError(value any) error {
+	if value == nil {
+		return nil
+	}
+	if err, ok := value.(error); ok && errors.As(err, new(*PanicError)) {
+		return err // a child's panic, which already has the useful stack
+	}
+	return &PanicError{Value: value, Stack: debug.Stack()}
+}

@@ -1,0 +1,136 @@
+package admission
+
+import (
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/internal/wire"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/request"
+)
+
+// A lane's share of a proposal is measured in units of cost. One unit is roughly the work of an
+// uncontended acquire. Every member must apply a command once it is logged, so its cost is
+// estimated beforehand from the state. A query can be postponed at any time, so it needs no
+// estimate and is charged afterwards for what it returned.
+const (
+	// A proposal, or a lane's share of it, is full once its cost reaches the maximum.
+	maxProposalCost = 4096
+	maxLaneCost     = 512
+
+	bytesPerUnit  = 128 // so a proposal has about 512 KiB at most
+	leasesPerUnit = 2   // in a keepalive response
+	edgesPerUnit  = 256 // in a deadlock search
+
+	// Deciding whether a cycle is a deadlock and explaining it is far slower than searching for
+	// one, but rare. The estimate includes that cost only if one of the user's acquires has closed
+	// a cycle within the last cycleMemory.
+	cycleEdgesPerUnit = 8
+	cycleMemory       = lease.Duration(time.Minute)
+
+	// maxReadBytes limits the responses to one user's queries between two proposals.
+	maxReadBytes = wire.MaxPageBytes
+)
+
+// fillShare returns the number of calls at the front of l that fill its share of a proposal, and
+// their cost. The last call may exceed the share, so even the most expensive call gets its turn.
+func (q *Queue) fillShare(l *lane, share int, acquired map[string]bool) (n, cost int) {
+	for n < len(l.queue) && cost < share {
+		call := l.queue[n]
+		cost += 1 + call.size/bytesPerUnit + q.stateCost(call, acquired)
+		n++
+	}
+	return n, cost
+}
+
+// stateCost estimates the part of a command's cost that depends on the state. The state does not
+// reflect the proposal's earlier acquires yet, so stateCost records the locks that they request in
+// acquired.
+func (q *Queue) stateCost(call *Call, acquired map[string]bool) int {
+	req := call.Request
+	switch {
+	case req.GetAcquire() != nil:
+		return q.acquireCost(req.GetAcquire(), call.account, acquired)
+	case request.Is(req, request.ListsLeases):
+		return q.numLeases(request.SessionID(req)) / leasesPerUnit
+	case request.Is(req, request.ChangesLeases):
+		return q.numLeases(request.SessionID(req))
+	}
+	return 0
+}
+
+func (q *Queue) acquireCost(req *pb.AcquireRequest, user *account, acquired map[string]bool) int {
+	lock := q.machine.Lock(req.Lock)
+	cost := min(lock.Holders, wire.MaxSummaryItems) // the response may list them
+
+	// A search examines the edge to a holder up to twice, and no edge to a waiter (N8).
+	edges := 2 * q.machine.Stats().GraphHolders
+	if edges < edgesPerUnit {
+		return cost
+	}
+	session, ok := q.machine.Session(req.SessionId)
+	if !ok || q.IsRetry(req) {
+		return cost
+	}
+
+	// A search runs only if a session that holds a lock has to wait. It may visit every edge.
+	hasOtherAcquire := q.pendingAcquires[req.SessionId] > 1 // the count includes req
+	mayHold := session.Leases > 0 || session.Waiting || hasOtherAcquire
+	mayWait := !req.NoWait && (lock.InUse || acquired[req.Lock])
+	acquired[req.Lock] = true
+	if !mayHold || !mayWait {
+		return cost
+	}
+	if q.machine.Now() < user.cycleProneUntil {
+		return cost + edges/cycleEdgesPerUnit
+	}
+	return cost + edges/edgesPerUnit
+}
+
+// numLeases returns the number of leases that a session may have once its pending acquires are
+// applied, or 0 if there is no such session.
+func (q *Queue) numLeases(sessionID string) int {
+	session, ok := q.machine.Session(sessionID)
+	if !ok {
+		return 0
+	}
+	return session.Leases + q.pendingAcquires[sessionID]
+}
+
+// ChargeCycle records that a call has closed a cycle, so that its user pays more for the next
+// acquires.
+func (q *Queue) ChargeCycle(call *Call) {
+	call.account.cycleProneUntil = q.machine.Now().Add(cycleMemory)
+}
+
+// MayBypass reports whether a new call may be answered without being added to the queue. That is so
+// for a query that overtakes none of its user's queued queries, if [Queue.MayRead] allows it.
+func (q *Queue) MayBypass(call *Call) bool {
+	if !request.Is(call.Request, request.Query) {
+		return false
+	}
+	user := q.bindAccount(call)
+	return len(user.reads.queue) == 0 && q.MayRead(call)
+}
+
+// MayRead reports whether the user of a query may get another response in this round.
+func (q *Queue) MayRead(call *Call) bool {
+	user := call.account
+	if user.readRound != q.round {
+		user.readRound = q.round
+		user.readBytes = 0
+	}
+	return user.readBytes < maxReadBytes
+}
+
+// ChargeRead charges the user of a query for its response, and for the cost that the machine or the
+// feed has reported.
+func (q *Queue) ChargeRead(call *Call, resp *pb.Response, cost int) {
+	call.account.readBytes += bytesPerUnit + proto.Size(resp) + cost
+}
+
+// NextRound lets every user read again. The caller must call it after each proposal that it has
+// applied.
+func (q *Queue) NextRound() { q.round++ }

@@ -1,0 +1,212 @@
+package admission
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/encoding/prototext"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/sequencer/internal/machinetest"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// A harness is a queue in front of a machine. The machine's sessions belong to the user "".
+type harness struct {
+	*Queue
+	t        *testing.T
+	fleet    *machinetest.Fleet
+	limits   []string // the fields of the errors passed to OnLimit
+	failures []*pb.Error
+}
+
+func newHarness(t *testing.T, quota access.Quota) *harness {
+	h := &harness{t: t, fleet: machinetest.NewFleet(t)}
+	h.Queue = NewQueue(Config{
+		Quota:          quota.Or(access.EngineQuota()),
+		HoldKeepAlives: true,
+		Now:            h.fleet.Now,
+		OnLimit:        func(_ string, err *pb.Error) { h.limits = append(h.limits, err.Field) },
+	})
+	h.SetMachine(h.fleet.Machine)
+	return h
+}
+
+func parse(t *testing.T, text string) *pb.Request {
+	req := new(pb.Request)
+	if err := prototext.Unmarshal([]byte(text), req); err != nil {
+		t.Fatal(err)
+	}
+	return req
+}
+
+func (h *harness) newCall(user, text string) *Call {
+	reply := func(resp *pb.Response) { h.failures = append(h.failures, resp.GetError()) }
+	return &Call{User: &access.User{Name: user}, Request: parse(h.t, text), Reply: reply}
+}
+
+func (h *harness) add(user, format string, args ...any) *Call {
+	call := h.newCall(user, fmt.Sprintf(format, args...))
+	h.Add(call)
+	return call
+}
+
+func (h *harness) wantNext(want ...*Call) {
+	h.t.Helper()
+	if got := h.Next(); !slices.Equal(got, want) {
+		h.t.Fatalf("got the calls %v, want %v", got, want)
+	}
+}
+
+// wantLimits checks which limits have rejected calls so far.
+func (h *harness) wantLimits(want ...string) {
+	h.t.Helper()
+	if !slices.Equal(h.limits, want) || len(h.failures) != len(want) {
+		h.t.Fatalf("got the limits %q and the responses %v, want %q", h.limits, h.failures, want)
+	}
+}
+
+func TestLanesShareAProposalInOrderOfArrival(t *testing.T) {
+	h := newHarness(t, access.Quota{})
+	fillsShare := fmt.Sprintf("write{value:%q}", strings.Repeat("v", maxLaneCost*bytesPerUnit))
+	release := h.add("etl", "release{}")
+	first := h.add("etl", "%s", fillsShare)
+	second := h.add("etl", "%s", fillsShare)
+	open := h.add("web", "open_session{}")
+	renew := h.add("etl", "renew{}")
+
+	h.wantNext(release, first, open, renew)
+	h.wantNext(second)
+	if due := h.Due(); due != lease.Never {
+		t.Errorf("an empty queue is due at %v", due)
+	}
+}
+
+func TestCallIsInFlightUntilItIsFinished(t *testing.T) {
+	h := newHarness(t, access.Quota{InFlight: 1})
+	first := h.add("a", "open_session{}")
+	h.wantNext(first)
+	h.add("a", "open_session{}")
+	h.wantLimits("in_flight")
+
+	h.Finish(first)
+	h.Finish(first)
+	second := h.add("a", "open_session{}")
+	h.add("a", "open_session{}")
+	h.wantNext(second)
+	h.wantLimits("in_flight", "in_flight")
+}
+
+func TestRetryOfAnAcquireHasReservedCapacity(t *testing.T) {
+	h := newHarness(t, access.Quota{InFlight: 1})
+	h.fleet.Acquire("s", "L")
+	fresh := h.add("", "acquire{session_id:'s' seq:2 lock:'M'}")
+	retry := h.add("", "acquire{session_id:'s' seq:1 lock:'L'}")
+	h.wantNext(fresh, retry)
+}
+
+func TestQuotaCountsTheStateAndTheProposal(t *testing.T) {
+	h := newHarness(t, access.Quota{Leases: 2})
+	h.fleet.Acquire("s", "A")
+	second := h.add("", "acquire{session_id:'s' seq:2 lock:'B'}")
+	h.add("", "acquire{session_id:'s' seq:3 lock:'C'}")
+	h.wantNext(second)
+	h.wantLimits("leases")
+
+	for _, want := range []Usage{
+		{Limit: "leases", Used: 1, Max: 2},
+		{Limit: "in_flight", Used: 1, Max: access.EngineQuota().InFlight},
+	} {
+		if got := h.Usage(); !slices.Contains(got, want) {
+			t.Errorf("got the usage %v, want it to contain %v", got, want)
+		}
+	}
+}
+
+func TestKeepAliveWaitsUnlessItIsUrgent(t *testing.T) {
+	const keepAlive = "keep_alive{session_id:'s'}"
+	h := newHarness(t, access.Quota{})
+	h.fleet.Acquire("s", "L")
+	wantDue := func(want lease.Instant) {
+		t.Helper()
+		if got := h.Due(); got != want {
+			t.Errorf("the queue is due at %v, want %v", got, want)
+		}
+	}
+
+	held := h.add("", keepAlive)
+	wantDue(h.fleet.Now().Add(lease.Duration(KeepAliveHold)))
+	open := h.add("other", "open_session{}")
+	wantDue(lease.MinInstant)
+	h.wantNext(held, open)
+
+	session, _ := h.fleet.Session("s")
+	h.fleet.Sleep(time.Duration(session.TTL) - MinRemainingForHold + 1)
+	h.add("", keepAlive)
+	wantDue(lease.MinInstant)
+}
+
+func TestCycleMakesItsUsersAcquiresExpensive(t *testing.T) {
+	const acquires = 50
+	h := newHarness(t, access.Quota{})
+	for i := range 1000 {
+		h.fleet.Queue(fmt.Sprint("L", i), 1)
+	}
+	share := func() []*Call {
+		for i := range acquires {
+			h.add("", "acquire{session_id:'L0' seq:%d lock:'L1'}", 1_000_000+i)
+		}
+		return h.Next()
+	}
+
+	before := share()
+	h.ChargeCycle(before[0])
+	if after := share(); len(before) != acquires || len(after) > 3 {
+		t.Errorf("a share has %d acquires before the cycle, and %d after it", len(before), len(after))
+	}
+}
+
+func TestReadsAreLimitedForEachUserAndRound(t *testing.T) {
+	h := newHarness(t, access.Quota{})
+	mayBypass := func(user string) bool { return h.MayBypass(h.newCall(user, "list_locks{}")) }
+	read := h.newCall("a", "list_locks{}")
+	if !h.MayBypass(read) || h.MayBypass(h.newCall("a", "open_session{}")) {
+		t.Fatal("a query must bypass the queue, and a command must not")
+	}
+
+	h.ChargeRead(read, new(pb.Response), maxReadBytes)
+	if mayBypass("a") || !mayBypass("b") {
+		t.Error("the limit must apply to user a alone")
+	}
+	h.NextRound()
+	if !mayBypass("a") {
+		t.Error("the limit still applies in the next round")
+	}
+}
+
+func TestPostponedQueriesKeepTheirOrder(t *testing.T) {
+	h := newHarness(t, access.Quota{})
+	first := h.add("a", "list_locks{}")
+	h.Postpone(h.Next())
+	second := h.newCall("a", "list_locks{}")
+	if h.MayBypass(second) {
+		t.Error("a query may overtake a postponed one")
+	}
+	h.Add(second)
+	h.wantNext(first, second)
+}
+
+func TestFailAnswersOnlyQueuedCalls(t *testing.T) {
+	h := newHarness(t, access.Quota{InFlight: 2})
+	h.wantNext(h.add("a", "open_session{}"))
+	h.add("a", "open_session{}")
+	h.Fail(pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "no leader"))
+	if len(h.failures) != 1 || h.Due() != lease.Never {
+		t.Errorf("got the responses %v, and the queue is due at %v", h.failures, h.Due())
+	}
+	h.wantNext(h.add("a", "open_session{}"))
+}
