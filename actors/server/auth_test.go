@@ -277,12 +277,12 @@ func TestRemovedKeyLosesStreamsAndConnections(t *testing.T) {
 			}
 			return byRole(r)
 		}}).as("viewer")
-		want := func(when string, watches, conns int64) {
+		want := func(when string, watches, conns int) {
 			t.Helper()
 			synctest.Wait()
 			usage := h.server.usageOf("viewer")
-			gotWatches := usage.watches.n.Load()
-			gotConns := usage.conns.n.Load()
+			gotWatches := usage.watches.Load()
+			gotConns := usage.conns.Load()
 			if gotWatches != watches || gotConns != conns {
 				t.Errorf("%s: %d watches and %d connections, want %d and %d",
 					when, gotWatches, gotConns, watches, conns)

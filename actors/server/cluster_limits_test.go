@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/server/internal/memory"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 )
 
@@ -55,7 +56,7 @@ func (s *slowClients) close() {
 	}
 	calls := &s.h.server.usageOf("user").calls
 	eventually(s.h.t, "the end of the calls", func() bool {
-		return calls[regularCall].n.Load() == 0 && calls[mixedCall].n.Load() == 0
+		return calls[regularCall].Load() == 0 && calls[mixedCall].Load() == 0
 	})
 	s.h.checkIdle("user")
 }
@@ -79,7 +80,7 @@ func TestSlowUserFillsOnlyOwnBuffersOnAFollower(t *testing.T) {
 	id := h.hold("L")
 	h.retry("Write", "%s", write).ok()
 	slow := h.slowClients()
-	for range minBufferBytes / (64 << 10) {
+	for range memory.MinLimit / (64 << 10) {
 		slow.call("Read", read)
 	}
 
@@ -109,7 +110,7 @@ func TestUnreadJSONLeavesReservedBuffersFreeOnAFollower(t *testing.T) {
 	h.call("Batch", "%s", keepAlives).ok("items.499.response.keepAlive.leases.0.token=1")
 
 	// The reserve is bounded too.
-	for range minBufferBytes / (500 * 1000) {
+	for range memory.MinLimit / (500 * 1000) {
 		slow.call("Batch", keepAlives)
 	}
 	h.call("Batch", "%s", keepAlives).exceeds("buffered_bytes")
@@ -122,7 +123,7 @@ func TestBatchResponseIsBoundedOnAFollower(t *testing.T) {
 	b.retry("Write", `{"lock": "L", "key": "k", "token": 1, "value": %q}`, strings.Repeat("v", 64<<10)).ok()
 	r := b.call("Batch", "%s", batchOf(`{"read": {"lock": "L", "key": "k"}}`, 200))
 	r.ok("items.199.response.error.field=buffered_bytes")
-	if len(r.body) > maxResponseBytes+(100<<10) {
+	if len(r.body) > memory.MaxResponseBytes+(100<<10) {
 		t.Errorf("got %d bytes", len(r.body))
 	}
 }
@@ -136,7 +137,7 @@ func TestCallsAndWatchesAreBoundedOnAFollower(t *testing.T) {
 	h.call("Watch", `{}`).exceeds("watches")
 	slow.send(rawCall("user", "ListLocks", 2, "{"))
 	calls := &h.server.usageOf("user").calls[regularCall]
-	eventually(t, "two slow calls", func() bool { return calls.n.Load() == 2 })
+	eventually(t, "two slow calls", func() bool { return calls.Load() == 2 })
 	h.call("ListLocks", `{}`).exceeds("calls")
 	h.retry("KeepAlive", `{"sessionId": %q}`, id).ok()
 	h.as("user two").retry("ListLocks", `{}`).ok()

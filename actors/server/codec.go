@@ -60,8 +60,8 @@ func encode(buf []byte, m any, marshal func([]byte, proto.Message) ([]byte, erro
 		return marshal(buf, m.(proto.Message))
 	}
 	buffer := &out.x.buffer
-	out.x.usage.inTurn(buffer.size, func() { data, err = marshal(buf, out.message) })
-	buffer.force(max(0, len(data)-buffer.size)) // JSON can be several times larger
+	out.x.usage.inTurn(buffer.Size(), func() { data, err = marshal(buf, out.message) })
+	buffer.AddEncoded(len(data))
 	return data, err
 }
 

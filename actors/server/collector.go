@@ -3,9 +3,7 @@ package server
 import (
 	"sync"
 
-	"google.golang.org/protobuf/proto"
-
-	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/actors/server/internal/memory"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
@@ -20,7 +18,7 @@ type collector struct {
 	mu       sync.Mutex
 	slots    []slot
 	items    []*pb.BatchResponse_Item // answered, but not taken yet
-	buffer   buffer                   // of items
+	buffer   memory.Buffer            // of items
 	inFlight int                      // requests that are neither parked nor answered
 	pending  int
 }
@@ -33,7 +31,7 @@ func newCollector(x *exchange, n int) *collector {
 		ready:    make(chan struct{}, 1),
 		slots:    make([]slot, n),
 		items:    make([]*pb.BatchResponse_Item, 0, n),
-		buffer:   x.newBuffer(),
+		buffer:   x.usage.memory.NewBuffer(x.quota),
 		inFlight: n,
 		pending:  n,
 	}
@@ -76,30 +74,12 @@ func (c *collector) admit(req *pb.Request, resp *pb.Response) *pb.Response {
 	if resp.GetError().GetReason() == pb.Reason_REASON_LIMIT_EXCEEDED {
 		c.x.rejected.Add(1)
 	}
-	if resp.GetAcquire().GetLease() != nil {
-		return resp // a grant is small
-	}
-	logged := request.Is(req, request.DescribesState)
-	mayBeLarge := logged || request.Is(req, request.Query)
-	if !mayBeLarge || resp.GetError() != nil {
-		return resp // similar in size to its request, which is already counted
-	}
-	size := proto.Size(resp)
-	if size <= itemBytes {
-		return resp
-	}
-
-	var err *pb.Error
-	if c.buffer.size >= maxResponseBytes {
-		err = access.OverloadError("buffered_bytes", maxResponseBytes)
-	} else {
-		err = c.buffer.grow(size, logged)
-	}
+	err := c.buffer.AddResponse(req, resp)
 	if err == nil {
 		return resp
 	}
 	err = c.x.reject(err)
-	if logged {
+	if logged := request.Is(req, request.DescribesState); logged {
 		err = pb.Errorf(pb.Reason_REASON_OUTCOME_UNKNOWN, "the response was dropped: %v", err)
 	}
 	return err.Response()
@@ -132,7 +112,7 @@ func (c *collector) take() (items []*pb.BatchResponse_Item, last bool) {
 		<-c.ready
 	}
 	c.taken = true
-	c.buffer.moveTo(&c.x.buffer)
+	c.buffer.MoveTo(&c.x.buffer)
 	items = c.items
 	c.items = nil
 	return items, c.pending == 0

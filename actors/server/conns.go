@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/leasekeeper/lkactor/actors/server/internal/gauge"
 )
 
 // A connection is anonymous until it carries an authenticated request.
@@ -34,9 +36,9 @@ type conns struct {
 
 	mu        sync.Mutex
 	open      map[net.Conn]*conn
-	anonymous list.List // of *conn, oldest first
-	owned     int       // the connections that have an owner
-	streams   gauge     // see maxAnonymousStreams
+	anonymous list.List   // of *conn, oldest first
+	owned     int         // the connections that have an owner
+	streams   gauge.Gauge // see maxAnonymousStreams
 }
 
 func newConns() *conns {
@@ -48,26 +50,26 @@ type conn struct {
 	socket  net.Conn                  // below TLS, so that Close does not block
 	owner   atomic.Pointer[userUsage] // nil while the connection is anonymous, and once it is closed
 	timer   *time.Timer               // calls expire
-	calls   gauge                     // the authenticated calls in progress
-	streams gauge                     // 1 while an unauthenticated request is in progress
+	calls   gauge.Gauge               // the authenticated calls in progress
+	streams gauge.Gauge               // 1 while an unauthenticated request is in progress
 	element *list.Element             // in conns.anonymous, or nil; guarded by conns.mu
 }
 
 // expire closes the connection, unless it has an owner and is in use.
 func (c *conn) expire() {
-	if c.owner.Load() == nil || c.calls.n.Load() == 0 {
+	if c.owner.Load() == nil || c.calls.Load() == 0 {
 		c.socket.Close()
 	}
 }
 
 // startCall records an authenticated call. The caller must call endCall afterwards.
-func (c *conn) startCall() { c.calls.add(1) }
+func (c *conn) startCall() { c.calls.Add(1) }
 
 func (c *conn) endCall() {
 	if c.owner.Load() != nil {
 		c.timer.Reset(unusedTimeout)
 	}
-	c.calls.add(-1)
+	c.calls.Add(-1)
 }
 
 type connKey struct{}
@@ -100,7 +102,7 @@ func (cs *conns) update(nc net.Conn, state http.ConnState) {
 		cs.unlist(c)
 		if owner := c.owner.Swap(nil); owner != nil {
 			cs.owned--
-			owner.conns.add(-1)
+			owner.conns.Add(-1)
 			c.timer.Stop()
 		}
 	}
@@ -134,7 +136,7 @@ func (cs *conns) adopt(c *conn, owner *userUsage, limit int) error {
 	if cs.owned >= cs.maxOwned {
 		return errMemberFull
 	}
-	if !owner.conns.tryAdd(1, limit) {
+	if !owner.conns.TryAdd(1, limit) {
 		return errUserFull
 	}
 	cs.owned++
@@ -156,7 +158,7 @@ func (cs *conns) serveAnonymous(w http.ResponseWriter, r *http.Request, respond 
 			}
 			panic(http.ErrAbortHandler)
 		}
-		defer streams.add(-1)
+		defer streams.Add(-1)
 	}
 	respond()
 	finishStream(w, r)
@@ -164,11 +166,11 @@ func (cs *conns) serveAnonymous(w http.ResponseWriter, r *http.Request, respond 
 
 // admitAnonymous counts an unauthenticated request on c. It returns the gauge that the caller must
 // decrement afterwards, or nil if there are too many requests.
-func (cs *conns) admitAnonymous(c *conn) *gauge {
-	if c.streams.tryAdd(1, 1) {
+func (cs *conns) admitAnonymous(c *conn) *gauge.Gauge {
+	if c.streams.TryAdd(1, 1) {
 		return &c.streams
 	}
-	if cs.streams.tryAdd(1, maxAnonymousStreams) {
+	if cs.streams.TryAdd(1, maxAnonymousStreams) {
 		return &cs.streams
 	}
 	return nil

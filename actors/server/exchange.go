@@ -3,13 +3,12 @@ package server
 import (
 	"bytes"
 	"context"
-	"io"
 	"net/http"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/server/internal/memory"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -25,7 +24,7 @@ type exchange struct {
 	class    callClass
 	usage    *userUsage
 	quota    access.Quota
-	buffer   buffer // the request, and the response that is being sent
+	buffer   memory.Buffer // the request, and the response that is being sent
 	body     bytes.Reader
 	bodyRead bool
 	closing  bool         // the user or the member has too many connections to keep this one
@@ -75,14 +74,14 @@ func (s *Server) authenticated(next http.Handler) http.Handler {
 		if x.class == mixedCall {
 			limit += quota.Sessions // for parked polls
 		}
-		admitted := calls.tryAdd(1, limit)
+		admitted := calls.TryAdd(1, limit)
 		if !admitted {
 			calls = &x.usage.excessCalls
-			if !calls.tryAdd(1, maxExcessCalls) {
+			if !calls.TryAdd(1, maxExcessCalls) {
 				panic(http.ErrAbortHandler)
 			}
 		}
-		defer calls.add(-1)
+		defer calls.Add(-1)
 
 		if admitted {
 			x.serve(w, next)
@@ -96,30 +95,26 @@ func (s *Server) authenticated(next http.Handler) http.Handler {
 }
 
 func (x *exchange) serve(w http.ResponseWriter, handler http.Handler) {
-	x.buffer = x.newBuffer()
-	defer x.buffer.release()
+	x.buffer = x.usage.memory.NewBuffer(x.quota)
+	defer x.buffer.Release()
 	ctx := context.WithValue(x.request.Context(), exchangeKey{}, x)
 	handler.ServeHTTP(w, x.request.WithContext(ctx))
 }
 
 // startWatch counts a long-lived stream against the user's quota until the caller calls end.
 func (x *exchange) startWatch() (end func(), err *pb.Error) {
-	if !x.usage.watches.tryAdd(1, x.quota.Watches) {
+	if !x.usage.watches.TryAdd(1, x.quota.Watches) {
 		return nil, x.reject(access.LimitError("watches", x.quota.Watches))
 	}
-	return func() { x.usage.watches.add(-1) }, nil
+	return func() { x.usage.watches.Add(-1) }, nil
 }
 
 // startHistoryCall counts a call against maxHistoryCalls until the caller calls end.
 func (x *exchange) startHistoryCall() (end func(), err *pb.Error) {
-	if !x.usage.history.tryAdd(1, maxHistoryCalls) {
+	if !x.usage.history.TryAdd(1, maxHistoryCalls) {
 		return nil, x.reject(access.OverloadError("history_calls", maxHistoryCalls))
 	}
-	return func() { x.usage.history.add(-1) }, nil
-}
-
-func (x *exchange) newBuffer() buffer {
-	return buffer{usage: x.usage, limit: max(minBufferBytes, x.quota.InFlight*bufferBytesPerRequest)}
+	return func() { x.usage.history.Add(-1) }, nil
 }
 
 // reject records that a limit has rejected a request, and returns err.
@@ -148,33 +143,12 @@ func (x *exchange) slowDown() {
 // readBody reads the request's body into memory that counts against the user's limit. It does not
 // wait for space, because an unread HTTP/2 body would block the other calls on its connection.
 func (x *exchange) readBody() ([]byte, *pb.Error) {
-	r := x.request
-	var body []byte
-	for {
-		need := max(r.ContentLength, int64(len(body)))
-		if need > maxRequestBytes {
-			return nil, x.reject(access.LimitError("request_bytes", maxRequestBytes))
-		}
-		if len(body) == cap(body) {
-			// The extra byte lets Read report the end of a body whose length is known.
-			more := max(int(need), itemBytes) + 1
-			reserved := x.class != regularCall && need <= maxReservedBodyBytes
-			if err := x.buffer.grow(more, reserved); err != nil {
-				return nil, x.reject(err)
-			}
-			body = slices.Grow(body, more)
-		}
-
-		n, err := r.Body.Read(body[len(body):cap(body)])
-		body = body[:len(body)+n]
-		if err == io.EOF && len(body) <= maxRequestBytes {
-			x.bodyRead = true
-			return body, nil
-		}
-		if err != nil && err != io.EOF {
-			return nil, pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "read request body: %v", err)
-		}
+	body, err := x.buffer.ReadBody(x.request.Body, x.request.ContentLength, x.class != regularCall)
+	if err.GetReason() == pb.Reason_REASON_LIMIT_EXCEEDED {
+		return nil, x.reject(err)
 	}
+	x.bodyRead = err == nil
+	return body, err
 }
 
 // extend prepares a long-lived stream for its next message. It restarts the write timeout and

@@ -59,7 +59,7 @@ func TestFullMemberServesCallsButKeepsNoConnections(t *testing.T) {
 func TestUserWithTooManyConnectionsIsNotParked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := startOn(t, newPipeListener(), Config{Authenticate: byRole})
-		h.server.usageOf("user").conns.add(connLimit(h.server.engine.Quota()))
+		h.server.usageOf("user").conns.Add(connLimit(h.server.engine.Quota()))
 		job := h.as("user")
 		job.callOnce("Acquire", acquireJSON, job.open("holder"), 1, "L").ok(granted)
 		job.callOnce("Acquire", acquireJSON, job.open("waiter"), 1, "L").fails("unavailable", "OUTCOME_UNKNOWN")

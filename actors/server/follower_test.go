@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/server/internal/memory"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -123,7 +124,7 @@ func TestClientThatLeavesAbandonsItsCall(t *testing.T) {
 		}
 		h.checkIdle("user")
 
-		value := strings.Repeat("v", 2*itemBytes)
+		value := strings.Repeat("v", 2*memory.ItemBytes)
 		call.Reply(&pb.Response{Result: &pb.Response_Read{Read: &pb.ReadResponse{Value: &value}}})
 		h.checkIdle("user")
 	})
@@ -173,7 +174,7 @@ func TestBatchSendsEachLaterResponseAtOnce(t *testing.T) {
 		next := <-stream
 		next().ok("items.0.index=0", "items.1.response.error.reason=REASON_NOT_LOGGED", "items.2=<nil>")
 		synctest.Wait()
-		if n := h.server.usageOf("user").sharedBytes.n.Load(); n != 0 {
+		if n, _ := h.server.usageOf("user").memory.Used(); n != 0 {
 			t.Errorf("the parked requests occupy %d bytes", n)
 		}
 
@@ -198,11 +199,11 @@ func TestResponsesThatDoNotFit(t *testing.T) {
 		acquire := func(r *pb.AcquireResponse) *pb.Response {
 			return &pb.Response{Result: &pb.Response_Acquire{Acquire: r}}
 		}
-		long := strings.Repeat("L", 2*itemBytes)
+		long := strings.Repeat("L", 2*memory.ItemBytes)
 		lease := &pb.Lease{Lock: long, Token: 1}
 		for _, resp := range []*pb.Response{
-			read(maxResponseBytes),
-			read(2 * itemBytes),
+			read(memory.MaxResponseBytes),
+			read(2 * memory.ItemBytes),
 			read(1),
 			{Result: &pb.Response_KeepAlive{KeepAlive: &pb.KeepAliveResponse{Leases: []*pb.Lease{lease}}}},
 			acquire(&pb.AcquireResponse{Cycle: []*pb.WaitEdge{{Lock: long}}}),
@@ -213,7 +214,7 @@ func TestResponsesThatDoNotFit(t *testing.T) {
 			(<-leader).Reply(resp)
 		}
 		r := <-result
-		r.body = strings.Replace(r.body, strings.Repeat("v", maxResponseBytes), "large", 1)
+		r.body = strings.Replace(r.body, strings.Repeat("v", memory.MaxResponseBytes), "large", 1)
 		r.ok("items.0.response.read.value=large",
 			"items.1.response.error.field=buffered_bytes",
 			"items.2.response.read.value=v",

@@ -23,6 +23,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/server/internal/memory"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
@@ -57,14 +58,15 @@ func (r reply) exceeds(limit string) {
 func (h *harness) checkIdle(user string) {
 	h.t.Helper()
 	usage := h.server.usageOf(user)
-	for name, g := range map[string]*gauge{
-		"regular calls":  &usage.calls[regularCall],
-		"mixed calls":    &usage.calls[mixedCall],
-		"watches":        &usage.watches,
-		"shared bytes":   &usage.sharedBytes,
-		"reserved bytes": &usage.reservedBytes,
+	shared, reserved := usage.memory.Used()
+	for name, n := range map[string]int{
+		"regular calls":  usage.calls[regularCall].Load(),
+		"mixed calls":    usage.calls[mixedCall].Load(),
+		"watches":        usage.watches.Load(),
+		"shared bytes":   shared,
+		"reserved bytes": reserved,
 	} {
-		if n := g.n.Load(); n != 0 {
+		if n != 0 {
 			h.t.Errorf("%s: got %d, want 0", name, n)
 		}
 	}
@@ -155,7 +157,7 @@ func TestSlowUserFillsOnlyOwnBuffers(t *testing.T) {
 			h := startOn(t, l, Config{Authenticate: byRole}).as("user")
 			id := h.hold("L")
 			h.call("Write", "%s", write).ok()
-			for range minBufferBytes / (64 << 10) {
+			for range memory.MinLimit / (64 << 10) {
 				l.send(slow)
 			}
 			h.call("Write", "%s", write).exceeds("buffered_bytes")
@@ -194,7 +196,7 @@ func TestUnreadJSONLeavesReservedBuffersFree(t *testing.T) {
 		h.call("Batch", "%s", keepAlives).ok("items.499.response.keepAlive.leases.0.token=1")
 
 		// The reserve is bounded too.
-		for range minBufferBytes / (500 * 1000) {
+		for range memory.MinLimit / (500 * 1000) {
 			l.send(rawCall("user", "Batch", len(keepAlives), keepAlives))
 		}
 		h.call("Batch", "%s", keepAlives).exceeds("buffered_bytes")
@@ -209,7 +211,7 @@ func TestBatchResponseIsBounded(t *testing.T) {
 	h.call("Write", `{"lock": "L", "key": "k", "token": 1, "value": %q}`, strings.Repeat("v", 64<<10)).ok()
 	r := h.call("Batch", `{"requests": [{}%s]}`, strings.Repeat(`, {"read": {"lock": "L", "key": "k"}}`, 200))
 	r.ok("items.200.response.error.field=buffered_bytes")
-	if len(r.body) > maxResponseBytes+(100<<10) {
+	if len(r.body) > memory.MaxResponseBytes+(100<<10) {
 		t.Errorf("got %d bytes", len(r.body))
 	}
 }
@@ -280,7 +282,7 @@ func TestRejectionsSlowDown(t *testing.T) {
 		h.client = h.h2c()
 		begin = time.Now()
 		h.client.Transport.(*http.Transport).DialContext = dial
-		h.call("Write", "%s", strings.Repeat(" ", maxRequestBytes+1)).exceeds("request_bytes")
+		h.call("Write", "%s", strings.Repeat(" ", memory.MaxRequestBytes+1)).exceeds("request_bytes")
 		if got := time.Since(begin); got != 0 {
 			t.Errorf("an unread body blocked its HTTP/2 connection for %v", got)
 		}
@@ -298,7 +300,7 @@ func TestLimitsAreInclusive(t *testing.T) {
 	if r := h.with("X-Padding", strings.Repeat("x", 2*maxHeaderBytes)).call("ListLocks", `{}`); r.status == 200 {
 		t.Error("oversized headers were accepted")
 	}
-	for size, want := range map[int]int{maxRequestBytes: 200, maxRequestBytes + 1: 429} {
+	for size, want := range map[int]int{memory.MaxRequestBytes: 200, memory.MaxRequestBytes + 1: 429} {
 		// Without a Content-Length, the size is known only at the end.
 		body := iotest.DataErrReader(strings.NewReader("{}" + strings.Repeat(" ", size-2)))
 		r := httptest.NewRequest("POST", "http://localhost"+pbconnect.LockServiceBatchProcedure, body)
@@ -316,32 +318,24 @@ func TestFullBuffersAdmitOnlySmallAndReservedCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := startOn(t, newPipeListener(), Config{Authenticate: byRole}).as("user")
 		id := h.hold("L")
-		shared := &h.server.usageOf("user").sharedBytes
-		padding := strings.Repeat(" ", smallBytes)
-		shared.add(minBufferBytes - 1)
+		unread := h.server.usageOf("user").memory.NewBuffer(access.Quota{})
+		padding := strings.Repeat(" ", memory.SmallBytes)
+		unread.AddEncoded(memory.MinLimit - 1)
 		h.call("Write", writeJSON+"%s", padding).ok() // it fills the buffers itself
 		synctest.Wait()
-		shared.add(1)
+		unread.AddEncoded(memory.MinLimit)
 		h.call("Write", writeJSON).ok()
 		h.call("Write", writeJSON+"%s", padding).exceeds("buffered_bytes")
 		h.call("KeepAlive", `{"sessionId": %q}%s`, id, padding).ok()
-		h.call("KeepAlive", `{}%s`, strings.Repeat(" ", maxReservedBodyBytes)).exceeds("buffered_bytes")
-		h.call("Batch", "%s", batchOf(`{}`, smallBytes/itemBytes)).exceeds("buffered_bytes")
-		h.call("Batch", "%s", batchOf(`{"acquire": `+fmt.Sprintf(acquireJSON, id, 1, "L")+`}`, smallBytes/itemBytes)).
+		h.call("KeepAlive", `{}%s`, strings.Repeat(" ", memory.MaxReservedBodyBytes)).exceeds("buffered_bytes")
+		h.call("Batch", "%s", batchOf(`{}`, memory.SmallBytes/memory.ItemBytes)).exceeds("buffered_bytes")
+		acquire := `{"acquire": ` + fmt.Sprintf(acquireJSON, id, 1, "L") + `}`
+		h.call("Batch", "%s", batchOf(acquire, memory.SmallBytes/memory.ItemBytes)).
 			ok("items.0.response.acquire.lease.token=1")
-		shared.add(-minBufferBytes)
+		unread.Release()
 		synctest.Wait()
 		h.checkIdle("user")
 	})
-}
-
-func TestBufferLimitFollowsTheQuota(t *testing.T) {
-	for inFlight, want := range map[int]int{1: 4 << 20, 1 << 13: 16 << 20} {
-		x := &exchange{quota: access.Quota{InFlight: inFlight}}
-		if got := x.newBuffer().limit; got != want {
-			t.Errorf("with %d requests in flight, the limit is %d, want %d", inFlight, got, want)
-		}
-	}
 }
 
 func TestParkedCallUsesNoBuffer(t *testing.T) {
@@ -350,7 +344,7 @@ func TestParkedCallUsesNoBuffer(t *testing.T) {
 		h.hold("L")
 		go h.call("Acquire", acquireJSON, h.open("waiter"), 1, "L")
 		synctest.Wait()
-		if n := h.server.usageOf("user").sharedBytes.n.Load(); n != 0 {
+		if n, _ := h.server.usageOf("user").memory.Used(); n != 0 {
 			t.Errorf("the call occupies %d bytes", n)
 		}
 	})
@@ -360,11 +354,11 @@ func TestLargeMessagesDelayNoSmallOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := startOn(t, newPipeListener(), Config{Authenticate: byRole}).as("user")
 		h.hold("L")
-		write := fmt.Sprintf(`{"lock": "L", "key": "k", "token": 1, "value": %q}`, strings.Repeat("v", smallBytes))
+		write := fmt.Sprintf(`{"lock": "L", "key": "k", "token": 1, "value": %q}`, strings.Repeat("v", memory.SmallBytes))
 		h.call("Write", "%s", write).ok()
 		usage := h.server.usageOf("user")
 		for range cap(usage.largeTurns) {
-			go usage.inTurn(smallBytes+1, func() { time.Sleep(time.Second) })
+			go usage.inTurn(memory.SmallBytes+1, func() { time.Sleep(time.Second) })
 		}
 		synctest.Wait()
 
@@ -406,21 +400,21 @@ func TestEachClassOfCallsHasItsOwnLimit(t *testing.T) {
 			{reservedCall, regular, []string{"KeepAlive", "Renew", "Release", "CancelAcquire", "CloseSession"}},
 		} {
 			for _, method := range c.methods {
-				usage.calls[c.class].add(c.limit - 1)
+				usage.calls[c.class].Add(c.limit - 1)
 				h.call(method, `{"unknown": 1}`).fails("invalid_argument", "INVALID_ARGUMENT")
 				synctest.Wait()
-				usage.calls[c.class].add(1)
+				usage.calls[c.class].Add(1)
 				h.call(method, `{}`).exceeds("calls")
 				synctest.Wait()
-				usage.calls[c.class].add(-c.limit)
+				usage.calls[c.class].Add(-c.limit)
 			}
 		}
 
-		usage.calls[regularCall].add(regular)
-		usage.excessCalls.add(maxExcessCalls - 1)
+		usage.calls[regularCall].Add(regular)
+		usage.excessCalls.Add(maxExcessCalls - 1)
 		h.call("GetUser", `{}`).exceeds("calls")
 		synctest.Wait()
-		usage.excessCalls.add(1)
+		usage.excessCalls.Add(1)
 		if r := h.call("GetUser", `{}`); r.status != 0 {
 			t.Errorf("got %s, want a reset", r.body)
 		}
@@ -465,7 +459,7 @@ func TestAnonymousStreamsAreBounded(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			l := newPipeListener()
 			cs := startOn(t, l, Config{Authenticate: byRole}).server.conns
-			cs.streams.add(maxAnonymousStreams - c.free)
+			cs.streams.Add(maxAnonymousStreams - c.free)
 			client := l.send("")
 			if c.authenticated {
 				check(t, cs.adopt(cs.anonymous.Front().Value.(*conn), new(userUsage), 1))
@@ -477,7 +471,7 @@ func TestAnonymousStreamsAreBounded(t *testing.T) {
 			}
 			client.Close()
 			synctest.Wait()
-			if free := maxAnonymousStreams - int(cs.streams.n.Load()); free != c.free {
+			if free := maxAnonymousStreams - cs.streams.Load(); free != c.free {
 				t.Errorf("%s: %d streams are free afterwards, want %d", c.name, free, c.free)
 			}
 		})

@@ -60,7 +60,7 @@ func (s *Server) batch(ctx context.Context, req *pb.BatchRequest, send sendFunc)
 		return x.reject(access.LimitError("batch_list_and_get_requests", maxBatchLargeReads))
 	}
 	reserved := slices.ContainsFunc(req.Requests, mayBeReserved)
-	if err := x.buffer.grow(len(req.Requests)*itemBytes, reserved); err != nil {
+	if err := x.buffer.AddBatch(len(req.Requests), reserved); err != nil {
 		return x.reject(err)
 	}
 	for _, r := range req.Requests {

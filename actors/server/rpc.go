@@ -10,6 +10,7 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/leasekeeper/lkactor/actors/server/internal/memory"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -56,7 +57,7 @@ func handleStream[Req proto.Message](mux *http.ServeMux, procedure string, proto
 			return rpcError(err)
 		}
 		err = handle(ctx, req, func(m proto.Message, last bool) error {
-			defer x.buffer.release()
+			defer x.buffer.Release()
 			if err := write(&outbound{m, x}); err != nil {
 				return err
 			}
@@ -101,7 +102,7 @@ var handlerOptions = connect.WithHandlerOptions(
 	connect.WithCodec(jsonCodec{}),
 	connect.WithCodec(binaryCodec{}),
 	connect.WithCompression("gzip", nil, nil), // disabled: messages are small
-	connect.WithReadMaxBytes(maxRequestBytes),
+	connect.WithReadMaxBytes(memory.MaxRequestBytes),
 )
 
 func isGRPC(contentType string) bool { return strings.HasPrefix(contentType, "application/grpc") }

@@ -26,10 +26,6 @@ import (
 )
 
 const (
-	// maxRequestBytes limits the body of an RPC.
-	maxRequestBytes = 1 << 20
-	// maxResponseBytes limits one message of a Batch. Beyond it, large responses become errors.
-	maxResponseBytes = 4 << 20
 	// maxHeaderBytes limits the headers of a client's request, and maxFrameBytes an HTTP/2 frame.
 	maxHeaderBytes = 16 << 10
 	maxFrameBytes  = 16 << 10

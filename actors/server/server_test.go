@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/server/internal/memory"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
@@ -105,8 +106,8 @@ func TestMalformedRequests(t *testing.T) {
 	}
 	h.with("Content-Type", "application/x-www-form-urlencoded").call("ListLocks", `{}`).
 		fails("invalid_argument", "INVALID_ARGUMENT")
-	h.call("ListLocks", "{}%s", strings.Repeat(" ", maxRequestBytes-2)).ok()
-	h.call("ListLocks", "{}%s", strings.Repeat(" ", maxRequestBytes-1)).fails("resource_exhausted", "LIMIT_EXCEEDED")
+	h.call("ListLocks", "{}%s", strings.Repeat(" ", memory.MaxRequestBytes-2)).ok()
+	h.call("ListLocks", "{}%s", strings.Repeat(" ", memory.MaxRequestBytes-1)).fails("resource_exhausted", "LIMIT_EXCEEDED")
 }
 
 // A user's buffers count the bytes as they arrive, so a body must not grow afterwards.

@@ -19,9 +19,8 @@ func (s *Server) submit(ctx context.Context, user *access.User, requests []*pb.R
 	x := exchangeOf(ctx)
 	c := newCollector(x, len(requests))
 	calls := make([]*sequencer.Call, 0, len(requests))
-	// If the user's buffers are full, only the reserved requests of a batch may proceed. Growing
-	// by zero bytes only checks the limit.
-	full := x.buffer.grow(0, false)
+	// If the user's buffers are full, only the reserved requests of a batch may proceed.
+	full := x.buffer.CheckSpace()
 	reservedOnly := full != nil && len(requests) > 1
 	for i, req := range requests {
 		err := request.Authorize(user, req)
@@ -94,7 +93,7 @@ func (s *Server) attempt(ctx context.Context, user *access.User, req *pb.Request
 		if len(items) == 0 {
 			// The request is parked. It need not count against the user's buffers, because the
 			// session and watch quotas already limit parked calls.
-			c.x.buffer.release()
+			c.x.buffer.Release()
 		}
 	}
 	if err := items[0].Response.GetError(); err != nil {
