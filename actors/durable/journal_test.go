@@ -89,29 +89,6 @@ func TestFullDiskErrorSaysWhatToDo(t *testing.T) {
 	equal(t, "the error is ENOSPC", errors.Is(err, syscall.ENOSPC), true)
 }
 
-func TestThrottleCountsRepeatedWarnings(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		var log bytes.Buffer
-		logger := throttled(slog.New(slog.NewTextHandler(&log, nil)))
-		for range 7 {
-			logger.Info("info")
-			logger.Warn("warning")
-			logger.Error("error")
-			time.Sleep(repeatInterval / 3)
-		}
-		for text, want := range map[string]int{"=info": 7, "=warning": 3, "=error": 3, "=warning suppressed=2\n": 2} {
-			equal(t, "lines with "+text, strings.Count(log.String(), text), want)
-		}
-
-		for i := range 2 * maxThrottledMessages {
-			logger.Warn(fmt.Sprint(i))
-		}
-		remembered := len(logger.Handler().(*throttle).messages)
-		equal(t, "within the limit", remembered <= maxThrottledMessages, true)
-	})
-}
-
 func TestWarningsNameOnlyRealProblems(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -30,7 +30,7 @@ func (s *Server) authenticate(r *http.Request) (*access.User, *pb.Error) {
 		err = errors.New("unknown user")
 	}
 	if err != nil {
-		s.failedLogins.warn("login failed", "address", r.RemoteAddr, "error", err.Error())
+		s.warnings.Warn("login failed", "address", r.RemoteAddr, "error", err.Error())
 		return nil, pb.Errorf(pb.Reason_REASON_UNAUTHENTICATED, "%v", err)
 	}
 	return user, nil

@@ -20,6 +20,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/durable"
+	"github.com/leasekeeper/lkactor/actors/internal/throttle"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
@@ -96,10 +97,10 @@ type Server struct {
 	config Config
 	http   *http.Server
 
-	conns        *conns
-	usage        sync.Map // of *userUsage, by user name
-	failedLogins *limitedLog
-	recovery     singleflight.Group // see backoff
+	conns    *conns
+	usage    sync.Map           // of *userUsage, by user name
+	warnings *slog.Logger       // throttled; see warningBurst
+	recovery singleflight.Group // see backoff
 
 	stopping context.Context // canceled by Shutdown and Close
 	stop     context.CancelFunc
@@ -115,7 +116,7 @@ func New(engine *actors.Engine, config Config) *Server {
 	s := &Server{engine: engine, config: config}
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.conns = newConns()
-	s.failedLogins = newLimitedLog(config.Logger)
+	s.warnings = throttle.Logger(config.Logger, warningBurst, warningInterval)
 
 	open := http.NewServeMux()
 	protected := http.NewServeMux()
@@ -147,7 +148,7 @@ func (s *Server) httpServer(handler http.Handler) *http.Server {
 		MaxHeaderBytes: maxHeaderBytes,
 		ConnContext:    s.conns.accept,
 		ConnState:      s.conns.update,
-		ErrorLog:       log.New(newLimitedLog(s.config.Logger), "", 0),
+		ErrorLog:       log.New(errorLog{s.warnings}, "", 0),
 		HTTP2: &http.HTTP2Config{
 			SendPingTimeout:               pingTimeout,
 			PingTimeout:                   pingTimeout,

@@ -224,8 +224,8 @@ func TestConnectionErrorsAreLoggedAtALimitedRate(t *testing.T) {
 			}
 			time.Sleep(warningInterval)
 		}
-		got := strings.Join(regexp.MustCompile(`\d+\n`).FindAllString(log.String(), -1), "")
-		if want := strings.Repeat("0\n", warningBurst) + "2\n3\n"; got != want {
+		got := regexp.MustCompile(`.*error=handshake( suppressed=)?`).ReplaceAllString(log.String(), "")
+		if want := strings.Repeat("\n", warningBurst) + "2\n3\n"; got != want {
 			t.Errorf("got the counts of suppressed lines %q, want %q", got, want)
 		}
 	})
