@@ -46,15 +46,14 @@ func TestOneMemberClusterGrowsWithFullList(t *testing.T) {
 		},
 		"restored": func(t *testing.T, c *cluster) { restoreInto(t, filepath.Join(c.dir, "a")) },
 		"shrunken": func(t *testing.T, c *cluster) {
-			c.startAll()
-			a := c.lead("a")
+			former := newStoppedCluster(t, "a", "y", "z")
+			former.dir = c.dir
+			former.startAll()
+			a := former.lead("a")
 			a.acquire("L")
-			must(t, a.RemoveMember(t.Context(), "c"))
-			must(t, a.RemoveMember(t.Context(), "b"))
-			c.stopAll()
-			for _, name := range []string{"b", "c"} {
-				must(t, os.RemoveAll(c.members[name].dir))
-			}
+			must(t, a.RemoveMember(t.Context(), "y"))
+			must(t, a.RemoveMember(t.Context(), "z"))
+			former.stopAll()
 		},
 	}
 	for name, prepare := range cases {

@@ -535,13 +535,6 @@ func TestRemovedMemberIsRefused(t *testing.T) {
 				_, err := impostor.Post(t.Context(), a.parts.self, path, nil)
 				wantError(t, err, "has been removed")
 			}
-			c.start("b")
-
-			removed.stop()
-			must(t, os.RemoveAll(removed.dir))
-			c.start("c")
-			must(t, c.leader().AddMember(t.Context(), "c", address("c")))
-			c.lead("c").acquire("L")
 		})
 	}
 }
@@ -728,24 +721,5 @@ func TestExhaustedConnectionIsClosed(t *testing.T) {
 		equal(t, "the request is known to have had no effect", refused, true)
 		_, err = io.ReadAll(stream)
 		wantError(t, err)
-	})
-}
-
-func TestLaggingMemberFollowsALeaderWithARemovedName(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := newStoppedCluster(t, "a", "b", "c", "d")
-		c.startAll()
-		a := c.lead("a")
-		must(t, a.RemoveMember(t.Context(), "c"))
-		c.members["d"].stop()
-		c.members["c"].stop()
-		must(t, os.RemoveAll(c.members["c"].dir))
-		c.start("c")
-		must(t, a.AddMember(t.Context(), "c", address("c")))
-		must(t, a.TransferLeader(t.Context(), "c"))
-		lagging := c.start("d")
-		c.converge()
-		equal(t, "leader", lagging.Leader(), "c")
 	})
 }

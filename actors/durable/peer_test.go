@@ -179,33 +179,6 @@ func TestAudiences(t *testing.T) {
 	})
 }
 
-func TestOneMemberCanVouchForARemovedName(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		p := newPeers(t)
-		refusing := member.Member{ID: 4, Name: "d", Address: address("d")}
-		members := []member.Member{peerA, peerB, refusing, peerC}
-		p.table.Store(&member.Table{Members: members, Removed: []member.Member{{ID: 5, Name: "z"}}})
-		p.serve(p.config(peerA))
-		p.serve(p.config(refusing))
-		p.network.isolate(peerB.Address, true, peerA.Address)
-
-		// Only c knows of the new members, and it is the last to respond.
-		added := member.Member{ID: 6, Name: "z"}
-		another := member.Member{ID: 7, Name: "y"}
-		informed := p.config(peerC)
-		informed.Members = func() *member.Table { return &member.Table{Members: []member.Member{peerA, added, another}} }
-		p.serve(informed)
-		p.network.between(peerC.Address, []string{peerA.Address}, func(r *route) { r.latency = time.Millisecond })
-
-		began := time.Now()
-		must(t, p.post(p.config(added), peerA, peer.SameCluster))
-		equal(t, "a frozen member has delayed the request", time.Since(began) >= DefaultTimeout, false)
-		impostor := member.Member{ID: another.ID, Name: "z"}
-		wantError(t, p.post(p.config(impostor), peerA, peer.SameCluster), "no other member confirms")
-	})
-}
-
 func TestOnlyAnAcceptedRequestKeepsAConnectionOpen(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -53,9 +53,9 @@ func (in *injector) duration() time.Duration {
 	return randomDuration(in.rng, pick(in.rng, simTimeout, 6*simTimeout, 6*simTimeout))
 }
 
-// others returns the names that are not in a group.
+// others returns the machines that run no member of a group.
 func others(group []string) []string {
-	return slices.DeleteFunc(slices.Clone(simNames), func(name string) bool { return slices.Contains(group, name) })
+	return slices.DeleteFunc(slices.Clone(simNames), func(machine string) bool { return runsOn(group, machine) })
 }
 
 // partition separates m and perhaps another member from the rest, or from only one of them. It may

@@ -21,8 +21,14 @@ import (
 	"github.com/leasekeeper/lkactor/actors/durable/internal/store"
 )
 
-// simNames are the names that members can have. The first ones found the cluster.
+// simNames are the names of the machines. The founders run on the first ones, under the same names.
+// A removed name cannot return, so an added member appends a number, which address ignores.
 var simNames = []string{"a", "b", "c", "d", "e", "f"}
+
+// runsOn reports whether one of the named members runs on a machine.
+func runsOn(names []string, machine string) bool {
+	return slices.ContainsFunc(names, func(name string) bool { return address(name) == address(machine) })
+}
 
 // A simMember is one run of a member, from its start to its stop or crash.
 type simMember struct {

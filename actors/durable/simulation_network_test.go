@@ -99,7 +99,7 @@ func (n *simNetwork) addCuts(senders, receivers []string, delta int) {
 	n.change(func() {
 		for _, from := range senders {
 			for _, to := range receivers {
-				key := [2]string{from, to}
+				key := [2]string{address(from), address(to)}
 				n.cuts[key] += delta
 				n.route(address(from), address(to)).cut = n.cuts[key] > 0
 			}

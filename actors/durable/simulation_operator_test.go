@@ -16,6 +16,8 @@ type operator struct {
 	fleet    *fleet
 	founders int
 
+	additions int // the number of members that have been added
+
 	wanted []string // the names of the voters once the change is complete
 	// change requests the current change from a member. It is nil if there is none.
 	change  func(context.Context, *simMember) error
@@ -46,9 +48,8 @@ func (o *operator) begin() {
 		}
 
 	case size < o.founders || (kind == 1 && size == o.founders):
-		for slices.Contains(o.wanted, name) {
-			name = pick(o.rng, simNames...)
-		}
+		o.additions++
+		name = fmt.Sprint(pick(o.rng, others(o.wanted)...), o.additions)
 		o.trace.eventf("operator: adding %s", name)
 		o.wanted = append(o.wanted, name)
 		o.fleet.start(name)

@@ -76,7 +76,7 @@ type AdminServiceClient interface {
 	GetClusterStatus(context.Context, *pb.GetClusterStatusRequest) (*pb.GetClusterStatusResponse, error)
 	// AddMember adds a running server with an empty data directory, and waits until it is a voter.
 	AddMember(context.Context, *pb.AddMemberRequest) (*pb.AddMemberResponse, error)
-	// RemoveMember removes a member other than the leader.
+	// RemoveMember removes a member other than the leader. Its name cannot be added again.
 	RemoveMember(context.Context, *pb.RemoveMemberRequest) (*pb.RemoveMemberResponse, error)
 	// ReplaceMember is AddMember for a server that takes over the name of a lost member.
 	ReplaceMember(context.Context, *pb.ReplaceMemberRequest) (*pb.ReplaceMemberResponse, error)
@@ -255,7 +255,7 @@ type AdminServiceHandler interface {
 	GetClusterStatus(context.Context, *pb.GetClusterStatusRequest) (*pb.GetClusterStatusResponse, error)
 	// AddMember adds a running server with an empty data directory, and waits until it is a voter.
 	AddMember(context.Context, *pb.AddMemberRequest) (*pb.AddMemberResponse, error)
-	// RemoveMember removes a member other than the leader.
+	// RemoveMember removes a member other than the leader. Its name cannot be added again.
 	RemoveMember(context.Context, *pb.RemoveMemberRequest) (*pb.RemoveMemberResponse, error)
 	// ReplaceMember is AddMember for a server that takes over the name of a lost member.
 	ReplaceMember(context.Context, *pb.ReplaceMemberRequest) (*pb.ReplaceMemberResponse, error)

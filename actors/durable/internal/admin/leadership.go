@@ -60,14 +60,15 @@ func (l *leadership) replace(ctx context.Context, name, address string) error {
 		return err
 	}
 	err = l.change(ctx, func(t *member.Table) (*member.Change, error) {
+		if err := checkNotRemoved(t, m); err != nil { // a removal may have overtaken the invitation
+			return nil, err
+		}
 		self, _ := t.Find(l.Self.ID)
 		existing, exists := t.Find(m.ID)
 		switch {
 		case t.IsOnlyVoter(self.ID) && self.Address != l.Self.Address:
 			// It has been a single server, or an earlier attempt has stored a mistyped address.
 			return &member.Change{Kind: member.SetAddress, Member: l.Self}, nil
-		case t.IsRemoved(m.ID):
-			return nil, errRemoved
 		case !exists:
 			return &member.Change{Kind: member.AddLearner, Member: m}, nil
 		case existing.Address != address:
@@ -83,10 +84,10 @@ func (l *leadership) replace(ctx context.Context, name, address string) error {
 	}
 
 	err = l.change(ctx, func(t *member.Table) (*member.Change, error) {
-		existing, exists := t.Find(m.ID)
-		if !exists {
-			return nil, errRemoved
+		if err := checkNotRemoved(t, m); err != nil {
+			return nil, err
 		}
+		existing, _ := t.Find(m.ID)
 		// Remove the old member before promoting the new one. Otherwise both would be voters for a
 		// time, and the lost member would increase the size of the quorum.
 		removal, err := l.nextRemoval(ctx, t, name, m.ID)
@@ -102,7 +103,18 @@ func (l *leadership) replace(ctx context.Context, name, address string) error {
 	return nil
 }
 
-var errRemoved = errors.New("its directory belongs to a member that was removed; restart it on a new directory")
+// checkNotRemoved returns an error if the name or the ID of a new member has been removed. A name
+// stays removed, because a member that missed its return would go on refusing it.
+func checkNotRemoved(t *member.Table, m member.Member) error {
+	if t.IsRemovedName(m.Name) {
+		return errors.New("a member with that name was removed, and the name cannot be used again; " +
+			"restart the server under a new name and on a new directory")
+	}
+	if t.IsRemoved(m.ID) {
+		return errors.New("its directory belongs to a member that was removed; restart it on a new directory")
+	}
+	return nil
+}
 
 // remove removes the members with a name.
 func (l *leadership) remove(ctx context.Context, name string) error {
@@ -189,8 +201,8 @@ func (l *leadership) invite(ctx context.Context, name, address string) (m member
 			report.Version, stats.ClusterVersion)
 	}
 	m.ID = report.Identity.ID
-	if l.Node.Members().IsRemoved(m.ID) {
-		return m, errRemoved
+	if err := checkNotRemoved(l.Node.Members(), m); err != nil {
+		return m, err
 	}
 	return m, join.Invite(ctx, l.Dialer, m)
 }

@@ -44,7 +44,8 @@ func (t *Table) Named(name string) []Member {
 // IsRemoved reports whether the member with an ID has been removed.
 func (t *Table) IsRemoved(id uint64) bool { return indexOf(t.Removed, id) >= 0 }
 
-// IsRemovedName reports whether only removed members have had a name.
+// IsRemovedName reports whether only removed members have had a name. A replacement never makes
+// that true, because the new member is added before the old one is removed.
 func (t *Table) IsRemovedName(name string) bool {
 	hasName := func(m Member) bool { return m.Name == name }
 	return slices.ContainsFunc(t.Removed, hasName) && !slices.ContainsFunc(t.Members, hasName)

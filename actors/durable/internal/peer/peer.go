@@ -81,8 +81,17 @@ type Sender struct {
 	member.Member
 	// Cluster is uuid.Nil if the sender has not started Raft.
 	Cluster uuid.UUID
+}
 
-	vouched bool // another member has confirmed that its table lists the sender; see removed.go
+// checkNotRemoved returns an error if the sender has been removed. A certificate proves only a
+// name, so a removed name is refused whatever ID it claims. The leader adds no member under such a
+// name, so even a table that lags is right about that.
+func (from Sender) checkNotRemoved(table *member.Table) error {
+	if table.IsRemoved(from.ID) || table.IsRemovedName(from.Name) {
+		return fmt.Errorf("member %q has been removed from the cluster; stop it, or add its server again "+
+			"under a new name and on a new directory", from.Name)
+	}
+	return nil
 }
 
 // setSender adds the headers that describe the sender and the addressee of a request.

@@ -66,7 +66,6 @@ func Listen(address string, config Config) (*Server, error) {
 	}
 	s := &Server{config: config, dialer: NewDialer(config), mux: http.NewServeMux()}
 	s.listener = &listener{Listener: l, config: &s.config}
-	s.Handle(vouchPath, KnownMembers, s.serveVouch)
 
 	accepted := protocols()
 	accepted.SetHTTP1(true) // to tell a client that it has the wrong port
@@ -99,7 +98,7 @@ func (s *Server) Handle(path string, audience Audience, handle Handler) {
 		conn := r.Context().Value(connKey{}).(*inboundConn)
 		from, err := s.authenticate(conn, r.Header)
 		if err == nil {
-			from, err = s.authorize(r.Context(), from, audience)
+			err = s.authorize(from, audience)
 		}
 		if err == nil {
 			conn.endHandshake()
@@ -179,27 +178,25 @@ func (s *Server) authenticate(conn *inboundConn, h http.Header) (Sender, error) 
 
 var errNotJoined = errors.New("has not joined a cluster yet")
 
-// authorize returns an error unless a sender is in an audience. It returns the sender with vouched
-// set.
-func (s *Server) authorize(ctx context.Context, from Sender, audience Audience) (Sender, error) {
+// authorize returns an error unless a sender is in an audience.
+func (s *Server) authorize(from Sender, audience Audience) error {
 	self := s.config.Self
 	table := s.config.Members()
 	cluster := s.config.Cluster()
 	_, known := table.Find(from.ID)
 	switch {
 	case table.IsRemoved(from.ID):
-		return from, from.checkNotRemoved(table)
+		return from.checkNotRemoved(table)
 	case audience == Anyone:
-		return from, nil
+		return nil
 	case from.Name == self.Name:
-		return from, fmt.Errorf("two members are named %q", self.Name)
+		return fmt.Errorf("two members are named %q", self.Name)
 	case cluster == uuid.Nil:
-		return from, fmt.Errorf("member %q %w", self.Name, errNotJoined)
+		return fmt.Errorf("member %q %w", self.Name, errNotJoined)
 	case from.Cluster != cluster:
-		return from, fmt.Errorf("member %q belongs to cluster %v, not %v", self.Name, cluster, from.Cluster)
+		return fmt.Errorf("member %q belongs to cluster %v, not %v", self.Name, cluster, from.Cluster)
 	case audience == KnownMembers && !known:
-		return from, fmt.Errorf("%v is not a member of this cluster", from.Member)
+		return fmt.Errorf("%v is not a member of this cluster", from.Member)
 	}
-	from.vouched = table.IsRemovedName(from.Name) && s.isVouchedFor(ctx, from.Member)
-	return from, from.checkNotRemoved(table)
+	return from.checkNotRemoved(table)
 }

@@ -44,7 +44,7 @@ func NewCluster() *cobra.Command {
 				return admin.AddMember(ctx, &pb.AddMemberRequest{Name: args[0], Address: args[1]})
 			}),
 		clusterAction("remove NAME", "remove c",
-			"Remove a follower", cli.ExactArgs(1, "one name"),
+			"Remove a follower, and retire its name for good", cli.ExactArgs(1, "one name"),
 			func(ctx context.Context, admin cli.AdminConn, args []string) (clusterResponse, error) {
 				return admin.RemoveMember(ctx, &pb.RemoveMemberRequest{Name: args[0]})
 			}),
