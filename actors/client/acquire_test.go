@@ -17,6 +17,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/logtest"
+	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -469,7 +470,7 @@ func TestOnLongWaitReplacesTheLog(t *testing.T) {
 		other := acquire(t, open(t, c, "other"), "L")
 		time.AfterFunc(time.Minute, func() { _ = other.Release(t.Context()) })
 		var calls []string
-		record := client.OnLongWait(func(lock string, waited time.Duration, resp *client.AcquireResponse) {
+		record := unsupported.OnLongWait(func(lock string, waited time.Duration, resp *client.AcquireResponse) {
 			calls = append(calls, fmt.Sprintf("%s %v %t", lock, waited, resp.Lease != nil))
 		})
 		acquire(t, open(t, spy.client, "a"), "L", record)

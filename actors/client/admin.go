@@ -12,21 +12,15 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
 
-// Admin is for the lkactor command. It calls fn with the AdminService of a member that reaches the
-// leader. It requires a dialed client. fn should make one RPC, such as a cluster action or a
-// backup, and return its error.
-//
-// Admin calls fn again only if that RPC certainly had no effect. It returns [ErrOutcomeUnknown] if
-// the member fails or stops responding during the call.
-func (c *Client) Admin(ctx context.Context, fn func(context.Context, pbconnect.AdminServiceClient) error) error {
+// admin implements unsupported.Admin.
+func (c *Client) admin(ctx context.Context, fn func(context.Context, pbconnect.AdminServiceClient) error) error {
 	return c.callMember(ctx, func(ctx context.Context, member *conn) error {
 		return fn(ctx, pbconnect.NewAdminServiceClient(member, member.url, clientOptions()))
 	})
 }
 
-// MaxTTL is for the lkactor command. It returns the user's quota for the TTL of a session. It
-// requires a dialed client.
-func (c *Client) MaxTTL(ctx context.Context) (time.Duration, error) {
+// maxTTL implements unsupported.MaxTTL.
+func (c *Client) maxTTL(ctx context.Context) (time.Duration, error) {
 	var user *pb.GetUserResponse
 	getUser := func(ctx context.Context, member *conn) (err error) {
 		user, err = invoke[pb.GetUserResponse](ctx, member, pbconnect.LockServiceGetUserProcedure, &pb.GetUserRequest{})
@@ -44,7 +38,8 @@ func (c *Client) MaxTTL(ctx context.Context) (time.Duration, error) {
 	}
 }
 
-// callMember makes an RPC that has no form in pb.Request, as [Client.Admin] describes.
+// callMember makes an RPC that has no form in pb.Request. It calls fn again only if the RPC
+// certainly had no effect.
 func (c *Client) callMember(ctx context.Context, fn func(context.Context, *conn) error) error {
 	if c.network == nil {
 		return fmt.Errorf("%w: this call requires a client from Dial", ErrInvalidArgument)

@@ -42,13 +42,13 @@ func TestAdminRepeatsOnlyAnRPCWithoutEffect(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
 				members[0].once("TransferLeader", test.first)
-				err := c.Admin(t.Context(), transferLeader)
+				err := c.admin(t.Context(), transferLeader)
 				wantResult(t, err, test.admin)
 				if test.admin != ErrOutcomeUnknown && errors.Is(err, ErrOutcomeUnknown) {
 					t.Errorf("got %v although the outcome is known", err)
 				}
 				members[0].once("GetUser", test.first)
-				_, err = c.MaxTTL(t.Context())
+				_, err = c.maxTTL(t.Context())
 				wantResult(t, err, test.quota)
 			})
 		})
@@ -60,13 +60,13 @@ func TestAdminAvoidsBrokenMembers(t *testing.T) {
 		leaderless := answerReason(pb.Reason_REASON_NOT_LOGGED)
 		members[0].on(probeRPC, leaderless)
 		members[0].on("TransferLeader", leaderless)
-		wantResult(t, c.Admin(t.Context(), transferLeader), nil)
+		wantResult(t, c.admin(t.Context(), transferLeader), nil)
 		members[0].wantCalls(t, "TransferLeader", "[0s]")
 
 		time.Sleep(time.Minute)
 		members[1].on(probeRPC, answerAfter(never))
 		members[1].on("TransferLeader", answerAfter(never))
-		wantResult(t, c.Admin(t.Context(), transferLeader), nil)
+		wantResult(t, c.admin(t.Context(), transferLeader), nil)
 	})
 }
 
@@ -74,8 +74,8 @@ func TestAdminRetriesWithPausesUntilItsContextIsDone(t *testing.T) {
 	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
 		members[0].on("TransferLeader", answerReason(pb.Reason_REASON_NOT_LOGGED))
 		members[0].on("GetUser", answerStatus(http.StatusBadGateway))
-		wantResult(t, c.Admin(within(t, time.Second), transferLeader), context.DeadlineExceeded)
-		_, err := c.MaxTTL(within(t, time.Second))
+		wantResult(t, c.admin(within(t, time.Second), transferLeader), context.DeadlineExceeded)
+		_, err := c.maxTTL(within(t, time.Second))
 		calls := len(members[0].calls("TransferLeader")) + len(members[0].calls("GetUser"))
 		if err == nil || calls > 30 {
 			t.Errorf("got %v after %d calls", err, calls)
@@ -87,7 +87,7 @@ func TestAdminNoticesAMemberThatFreezes(t *testing.T) {
 	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
 		members[0].on("TransferLeader", answerAfter(never))
 		time.AfterFunc(time.Minute+time.Second/2, func() { members[0].on(probeRPC, answerAfter(never)) })
-		err := c.Admin(within(t, time.Hour), transferLeader)
+		err := c.admin(within(t, time.Hour), transferLeader)
 		wantResult(t, err, ErrOutcomeUnknown)
 		took := time.Since(members[0].start)
 		if took != 71*time.Second || !strings.Contains(fmt.Sprint(err), "stopped responding") {
@@ -97,20 +97,20 @@ func TestAdminNoticesAMemberThatFreezes(t *testing.T) {
 }
 
 func TestAdminReturnsOtherErrorsAndEndsWithItsClient(t *testing.T) {
-	wantResult(t, newClient(nil).Admin(t.Context(), transferLeader), ErrInvalidArgument)
+	wantResult(t, newClient(nil).admin(t.Context(), transferLeader), ErrInvalidArgument)
 	withMembers(t, func(t *testing.T, c *Client, _ []*fakeMember) {
-		err := c.Admin(t.Context(), func(context.Context, pbconnect.AdminServiceClient) error { return io.EOF })
+		err := c.admin(t.Context(), func(context.Context, pbconnect.AdminServiceClient) error { return io.EOF })
 		if err != io.EOF {
 			t.Errorf("got %v, want the function's own error", err)
 		}
 
 		time.AfterFunc(time.Minute, func() { _ = c.Close() })
-		err = c.Admin(within(t, time.Hour), func(ctx context.Context, _ pbconnect.AdminServiceClient) error {
+		err = c.admin(within(t, time.Hour), func(ctx context.Context, _ pbconnect.AdminServiceClient) error {
 			<-ctx.Done()
 			return context.Cause(ctx)
 		})
 		wantResult(t, err, ErrClosed)
-		wantResult(t, c.Admin(t.Context(), nil), ErrClosed)
+		wantResult(t, c.admin(t.Context(), nil), ErrClosed)
 	})
 }
 
@@ -175,7 +175,7 @@ func TestClusterStatus(t *testing.T) {
 				cfg.Endpoints = append(cfg.Endpoints, member.Listener.Addr().String())
 			}
 			ctx := within(t, attemptTimeout)
-			status, _, err := cfg.ClusterStatus(ctx)
+			status, _, err := clusterStatus(ctx, cfg)
 			got := fmt.Sprintf("leader %q of %s, error %v, denied %t",
 				status.GetLeader(), status.GetClusterId(), err, errors.Is(err, ErrPermissionDenied))
 			if !strings.Contains(got, test.want) || ctx.Err() != nil {

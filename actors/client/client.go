@@ -12,9 +12,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
-
-	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -113,27 +110,6 @@ func (c *Client) do(ctx context.Context, op, subject string, req *pb.Request) (*
 		return nil, fmt.Errorf("%s: %w", op, err)
 	}
 	return nil, fmt.Errorf("%s %q: %w", op, subject, err)
-}
-
-// KeepAlive is for the lkactor command. It extends a session that was left open by
-// [Session.Detach], possibly in another process, by its TTL. If ttl is longer than that, it first
-// becomes the session's TTL. KeepAlive returns the session's leases, or [ErrSessionNotFound].
-func (c *Client) KeepAlive(ctx context.Context, id string, ttl time.Duration) ([]*LeaseStatus, error) {
-	req := &pb.KeepAliveRequest{SessionId: id}
-	if ttl != 0 {
-		req.Ttl = durationpb.New(ttl)
-	}
-	resp, err := c.do(ctx, "extend session", id, &pb.Request{Op: &pb.Request_KeepAlive{KeepAlive: req}})
-	return resp.GetKeepAlive().GetLeases(), err
-}
-
-// CloseSession is for the lkactor command. It ends a session that was left open by
-// [Session.Detach]. It succeeds if the session has already ended. The response cannot tell that
-// from a retry of this call, so only a response with Closed says which leases were still held.
-func (c *Client) CloseSession(ctx context.Context, id string) (*pb.CloseSessionResponse, error) {
-	req := &pb.CloseSessionRequest{SessionId: id}
-	resp, err := c.do(ctx, "close session", id, &pb.Request{Op: &pb.Request_CloseSession{CloseSession: req}})
-	return resp.GetCloseSession(), err
 }
 
 // Write stores a non-empty value of at most 64 KiB in the service's own fenced store. It returns

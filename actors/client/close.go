@@ -44,11 +44,9 @@ func (s *Session) Close() error {
 	})
 }
 
-// Detach is for the lkactor command. It stops the keepalives and cancels the contexts of the
-// session's leases, but leaves the session open in the service. Its locks stay held until its TTL
-// has passed. Any process of the same user can continue with [Client.KeepAlive] and
-// [Client.CloseSession]. Close has no effect afterwards.
-func (s *Session) Detach() {
+// detach stops the keepalives and cancels the contexts of the session's leases, but leaves the
+// session open in the service.
+func (s *Session) detach() {
 	s.mu.Lock()
 	s.closing = true
 	s.mu.Unlock()
@@ -64,7 +62,7 @@ func (s *Session) close() error {
 		select {
 		case <-idle:
 		case <-time.After(stopTimeout):
-			s.Detach()
+			s.detach()
 			return fmt.Errorf("a function is still running %v after it was canceled; its locks pass on "+
 				"when the session expires, within %v", stopTimeout, s.ttl)
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -140,19 +141,19 @@ func TestDetachedSessionLivesOnInAnotherClient(t *testing.T) {
 		first := newClient(t, engine.RoundTrip)
 		s := open(t, first, "a")
 		l := acquire(t, s, "L")
-		s.Detach()
+		unsupported.Detach(s)
 		check(t, s.Close())
 		check(t, first.Close())
 		wantError(t, context.Cause(l.Context()), client.ErrClosed)
 		for range 3 {
 			time.Sleep(defaultTTL - time.Second)
-			_, err := c.KeepAlive(t.Context(), s.ID(), 0)
+			_, err := unsupported.KeepAlive(t.Context(), c, s.ID(), 0)
 			check(t, err)
 		}
-		resp, err := c.CloseSession(t.Context(), s.ID())
+		resp, err := unsupported.CloseSession(t.Context(), c, s.ID())
 		check(t, err)
 		wantEqual(t, "leases that were closed", len(resp.Leases), 1)
-		_, err = c.KeepAlive(t.Context(), s.ID(), 0)
+		_, err = unsupported.KeepAlive(t.Context(), c, s.ID(), 0)
 		wantError(t, err, client.ErrSessionNotFound)
 	})
 }
@@ -161,7 +162,7 @@ func TestCloseReportsRevocationThatCameAfterTheContextEnded(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		s := open(t, c, "a")
 		l := acquire(t, s, "L")
-		l.Expire()
+		unsupported.Expire(l)
 		_, err := c.Revoke(t.Context(), "L", l.Token(), true)
 		check(t, err)
 		time.Sleep(defaultTTL / 2) // a keepalive finds the lease gone
@@ -229,7 +230,7 @@ func TestClientCloseFailsPendingAndLaterCalls(t *testing.T) {
 func TestClientForgetsSessionsThatHaveEnded(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		check(t, open(t, c, "closed").Close())
-		open(t, c, "detached").Detach()
+		unsupported.Detach(open(t, c, "detached"))
 		_, err := c.RevokeSession(t.Context(), open(t, c, "revoked").ID(), true)
 		check(t, err)
 		open(t, c, "open")
@@ -291,7 +292,7 @@ func TestCloseReportsOnlyLossesThatTheHolderCouldNotKnow(t *testing.T) {
 		for _, l := range warned {
 			revoke(t, c, l, false)
 		}
-		released.Expire()
+		unsupported.Expire(released)
 		revoke(t, c, released, true)
 		for _, l := range warned {
 			time.Sleep(6 * time.Second) // a keepalive reveals the revocations so far
@@ -311,7 +312,7 @@ func TestCloseReportsForcedRevocationOfLeaseThatWasGivenUp(t *testing.T) {
 		withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
 			s := open(t, spy.client, "a")
 			l := acquire(t, s, "L")
-			l.Expire()
+			unsupported.Expire(l)
 			revoke(t, c, l, true)
 			if !reachable {
 				time.Sleep(defaultTTL / 2) // a keepalive finds the lease gone
@@ -364,10 +365,10 @@ func TestDetachedSessionExpiresAfterItsTTL(t *testing.T) {
 		inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 			s := open(t, c, "a")
 			acquire(t, s, "L")
-			s.Detach()
+			unsupported.Detach(s)
 			wantError(t, s.Transact(t.Context(), func(context.Context, *client.Group) error { return nil }),
 				client.ErrClosed)
-			leases, err := c.KeepAlive(t.Context(), s.ID(), raised)
+			leases, err := unsupported.KeepAlive(t.Context(), c, s.ID(), raised)
 			check(t, err)
 			wantEqual(t, "leases", len(leases), 1)
 			wantEqual(t, "wait", elapsed(func() { acquire(t, open(t, c, "b"), "L") }), want)

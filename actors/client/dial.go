@@ -33,7 +33,7 @@ type Config struct {
 	// or call the client.
 	Logger *slog.Logger
 
-	anyMember bool // see DialAnyMember
+	anyMember bool // see dialAnyMember
 }
 
 func (cfg Config) scheme() string {
@@ -83,9 +83,8 @@ func Dial(ctx context.Context, cfg Config) (*Client, error) {
 	return dial(ctx, cfg, &resolve.Dialer{Verified: cfg.TLS != nil})
 }
 
-// DialAnyMember is for the lkactor command. It is like [Dial], but settles for a member without a
-// leader. Such a member delays its answer, so the next one is preferred if it has a leader.
-func DialAnyMember(ctx context.Context, cfg Config) (*Client, error) {
+// dialAnyMember implements unsupported.DialAnyMember.
+func dialAnyMember(ctx context.Context, cfg Config) (*Client, error) {
 	cfg.anyMember = true
 	return Dial(ctx, cfg)
 }

@@ -15,9 +15,6 @@
 // Calls are retried until the service responds or their context is done. The exceptions are
 // [Client.Write] and [Client.Delete], which are not idempotent.
 //
-// Names that say that they are for the lkactor command or for package job have no compatibility
-// promise.
-//
 // See docs/reference/rules.md for the exact rules, and docs/reference/protocol.md for the steps
 // that the client follows.
 package client

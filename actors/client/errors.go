@@ -38,8 +38,9 @@ var (
 	// ErrStaleToken means that the store has accepted a higher token for the lock. It is the same
 	// error as fence.ErrStale, so one check covers the built-in store and your own.
 	ErrStaleToken error = lease.StaleToken
-	// ErrOutcomeUnknown means that a Write or Delete may have taken effect, or may still do so.
-	ErrOutcomeUnknown = errors.New("outcome unknown")
+	// ErrOutcomeUnknown means that a Write or Delete may have taken effect, or may still do so. It
+	// is the same error as fence.ErrOutcomeUnknown.
+	ErrOutcomeUnknown = lease.ErrOutcomeUnknown
 	// ErrInvalidArgument means that a request or Config is malformed. Nothing has changed.
 	ErrInvalidArgument = errors.New("invalid argument")
 	// ErrLimitExceeded means that a request would exceed a limit of the service. If the limit is on

@@ -24,6 +24,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/logtest"
 	"github.com/leasekeeper/lkactor/actors/server"
+	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
@@ -320,7 +321,7 @@ func TestOutageAndLostLeaseAreLogged(t *testing.T) {
 	}
 	check(t, srv.Close())
 	<-l.Context().Done()
-	s.Detach()
+	unsupported.Detach(s)
 	check(t, c.Close())
 	// A busy machine can stall the test itself.
 	const cause = "expired: the last keepalive succeeded at .*(connection refused|stalled)"

@@ -13,6 +13,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -330,8 +331,8 @@ func TestGroupStopsAllLeasesAndReleasesInReverse(t *testing.T) {
 func TestGroupReportsEveryLoss(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		g := acquireAll(t, open(t, c, "a"), "A B C", client.MinHold(time.Hour))
-		g.Lease("C").Expire()
-		g.Lease("A").Expire()
+		unsupported.Expire(g.Lease("C"))
+		unsupported.Expire(g.Lease("A"))
 		wantEqual(t, "cause", context.Cause(g.Context()), context.Cause(g.Lease("C").Context()))
 		wantMessage(t, g.Abandon(t.Context()), `^lock "C".*\nlock "A".*$`)
 		for _, l := range g.Leases() {
@@ -343,7 +344,7 @@ func TestGroupReportsEveryLoss(t *testing.T) {
 func TestCanceledGroupAcquiresNothing(t *testing.T) {
 	for name, cancel := range map[string]func(*client.Group){
 		"release of the group": func(g *client.Group) { _ = g.Release(context.Background()) },
-		"loss":                 func(g *client.Group) { g.Lease("A").Expire() },
+		"loss":                 func(g *client.Group) { unsupported.Expire(g.Lease("A")) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
@@ -366,7 +367,7 @@ func TestGrantForACanceledGroupIsAbandoned(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		acquire(t, open(t, c, "other"), "L", client.TTL(time.Minute))
 		g := acquireAll(t, open(t, c, "a"), "")
-		releaseAtGrant := client.OnLongWait(func(_ string, _ time.Duration, resp *client.AcquireResponse) {
+		releaseAtGrant := unsupported.OnLongWait(func(_ string, _ time.Duration, resp *client.AcquireResponse) {
 			if resp.Lease != nil {
 				check(t, g.Release(t.Context()))
 			}
@@ -395,9 +396,9 @@ func TestGroupRefusesALeaseThatIsLostAtItsGrant(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		acquire(t, open(t, c, "other"), "L", client.TTL(time.Minute))
 		s := open(t, c, "a")
-		detachAtGrant := client.OnLongWait(func(_ string, _ time.Duration, resp *client.AcquireResponse) {
+		detachAtGrant := unsupported.OnLongWait(func(_ string, _ time.Duration, resp *client.AcquireResponse) {
 			if resp.Lease != nil {
-				s.Detach()
+				unsupported.Detach(s)
 			}
 		})
 		_, err := s.AcquireAll(t.Context(), client.Lock("L", detachAtGrant))

@@ -20,20 +20,6 @@ func (c *Client) GetLock(ctx context.Context, lock string) (*LockStatus, error) 
 	return resp.GetGetLock().GetLock(), err
 }
 
-// RefusingLeases is for the lkactor command. It returns the current leases that match req and have
-// made an acquire fail with [ErrLocked]. Those that had been held the longest by then come first.
-func (c *Client) RefusingLeases(ctx context.Context, req *pb.ListProblemsRequest) ([]*pb.RefusingLease, error) {
-	resp, err := c.do(ctx, "list problems", req.Lock, &pb.Request{Op: &pb.Request_ListProblems{ListProblems: req}})
-	return resp.GetListProblems().GetRefusingLeases(), err
-}
-
-// GetStats is for the lkactor command. It returns the totals and the root blockers.
-func (c *Client) GetStats(ctx context.Context) (*pb.GetStatsResponse, error) {
-	req := new(pb.GetStatsRequest)
-	resp, err := c.do(ctx, "get stats", "", &pb.Request{Op: &pb.Request_GetStats{GetStats: req}})
-	return resp.GetGetStats(), err
-}
-
 // GetSession returns the session with the given ID, or [ErrSessionNotFound].
 func (c *Client) GetSession(ctx context.Context, id string) (*SessionStatus, error) {
 	req := &pb.GetSessionRequest{SessionId: id}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -57,7 +58,7 @@ func watchGrants(t *testing.T, c *client.Client, filter *client.WatchRequest) st
 func TestErrorQuotesNoEmptySubject(t *testing.T) {
 	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
 		spy.next("get_stats", refuse(pb.Reason_REASON_PERMISSION_DENIED))
-		_, err := spy.client.GetStats(t.Context())
+		_, err := unsupported.GetStats(t.Context(), spy.client)
 		wantMessage(t, err, `^get stats: .*`)
 	})
 }

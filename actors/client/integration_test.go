@@ -16,6 +16,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/server"
+	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
@@ -41,7 +42,7 @@ func TestAdminRetriesOnlyWithoutEffect(t *testing.T) {
 	c := dial(t, member.address)
 	calls := 0
 	faults := []fault{reject(pb.Reason_REASON_NOT_LOGGED), freeze} // one for each call
-	err := c.Admin(timeout(t, time.Minute), func(ctx context.Context, admin pbconnect.AdminServiceClient) error {
+	err := unsupported.Admin(timeout(t, time.Minute), c, func(ctx context.Context, admin pbconnect.AdminServiceClient) error {
 		member.set(faults[calls])
 		defer member.set(nil)
 		calls++
@@ -53,7 +54,7 @@ func TestAdminRetriesOnlyWithoutEffect(t *testing.T) {
 	wantEqual(t, "calls", calls, 2)
 
 	check(t, c.Close())
-	wantError(t, c.Admin(t.Context(), nil), client.ErrClosed)
+	wantError(t, unsupported.Admin(t.Context(), c, nil), client.ErrClosed)
 }
 
 func TestOneFaultyMember(t *testing.T) {
@@ -75,7 +76,7 @@ func TestOneFaultyMember(t *testing.T) {
 		cfg.Endpoints = append([]string{"127.0.0.1:1", listen(t).Addr().String()}, cfg.Endpoints...)
 		fresh := dialConfig(t, cfg)
 		check(t, fresh.Write(ctx, l.Lock(), "k", "as the first call", l.Token()))
-		extended := l.Extended()
+		extended := unsupported.NextExtension(l)
 		eventually(t, "a keepalive", func() bool { return isClosed(extended) })
 		check(t, idle.Write(ctx, l.Lock(), "k", "after a long silence", l.Token()))
 		check(t, l.Release(ctx))
@@ -128,7 +129,7 @@ func TestStuckBatchDoesNotBlockOtherRequests(t *testing.T) {
 		go c.Write(ctx, "L", "k", "v", l.Token())
 		batch = <-stuck
 	}
-	extended := l.Extended()
+	extended := unsupported.NextExtension(l)
 	eventually(t, "a keepalive", func() bool { return isClosed(extended) })
 	check(t, l.Release(t.Context()))
 	check(t, batch.Err())

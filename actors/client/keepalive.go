@@ -39,9 +39,9 @@ type keepAliveState struct {
 
 func (s *Session) keepAliveInterval() time.Duration { return min(s.ttl/3, maxKeepAliveInterval) }
 
-// SafeTTL is for the lkactor command. It returns the least TTL with which a job survives the failure
-// of a member, and the latency from which that follows. Both are 0 if the service is near.
-func (c *Client) SafeTTL() (ttl, latency time.Duration) {
+// safeTTL returns the least TTL with which a job survives the failure of a member, and the latency
+// from which that follows. Both are 0 if the service is near.
+func (c *Client) safeTTL() (ttl, latency time.Duration) {
 	if c.network == nil || c.network.latency.get() < minDistance {
 		return 0, 0
 	}
@@ -55,7 +55,7 @@ func (c *Client) SafeTTL() (ttl, latency time.Duration) {
 // warnIfTooFar warns, once per client, if the session's TTL is too short for the distance to the
 // service.
 func (s *Session) warnIfTooFar() {
-	safe, latency := s.client.SafeTTL()
+	safe, latency := s.client.safeTTL()
 	if s.ttl >= safe || s.client.warnedTTL.Swap(true) {
 		return
 	}

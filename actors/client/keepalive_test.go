@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -100,7 +101,7 @@ func TestExpiryDoesNotBlameEarlierProblems(t *testing.T) {
 		s.Stall(4 * time.Second)
 		spy.next("keep_alive", refuse(pb.Reason_REASON_PERMISSION_DENIED))
 		time.Sleep(time.Minute)
-		first.Expire()
+		unsupported.Expire(first)
 		wantMessage(t, context.Cause(first.Context()), "expired: it was not extended in time$")
 		spy.on("keep_alive", loseRequest)
 		<-second.Context().Done()

@@ -127,9 +127,8 @@ func (l *Lease) Deadline() time.Time {
 	return l.deadline
 }
 
-// Extended is for the lkactor command. It returns a channel that is closed when the deadline next
-// moves. To see every change, call Extended before [Lease.Deadline].
-func (l *Lease) Extended() <-chan struct{} {
+// nextExtension returns a channel that is closed when the deadline next moves.
+func (l *Lease) nextExtension() <-chan struct{} {
 	l.session.mu.Lock()
 	defer l.session.mu.Unlock()
 	if l.extended == nil {
@@ -239,12 +238,8 @@ func (l *Lease) release(ctx context.Context, skipMinHold bool) error {
 	return lost
 }
 
-// Expire is for the lkactor command, which needs longer to stop a job than [Lease.Context] allows
-// and watches [Lease.Deadline] itself. It treats the lease as if its time were up, unless it is
-// already lost or released. The context's cause then says why the lease was not extended, and the
-// service records the end of the lease as an expiry. The lock stays held until its release or its
-// deadline.
-func (l *Lease) Expire() {
+// expireNow implements unsupported.Expire.
+func (l *Lease) expireNow() {
 	l.session.mu.Lock()
 	defer l.session.mu.Unlock()
 	l.expire()

@@ -8,13 +8,14 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 func TestKeepAliveExtendsLease(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		l := acquire(t, open(t, c, "a"), "L")
-		extended := l.Extended()
+		extended := unsupported.NextExtension(l)
 		before := l.Deadline()
 		<-extended
 		wantEqual(t, "extension", l.Deadline().Sub(before), defaultTTL/3)
@@ -163,8 +164,8 @@ func TestExpireExplainsAGapThatHasEnded(t *testing.T) {
 		link.dropRequests.Store(true)
 		time.Sleep(10 * time.Second)
 		link.dropRequests.Store(false)
-		<-l.Extended()
-		l.Expire()
+		<-unsupported.NextExtension(l)
+		unsupported.Expire(l)
 		wantMessage(t, context.Cause(l.Context()), "expired: .* the later ones failed: no response")
 		wantLock(t, c, "L", "a")
 		check(t, s.Close())
@@ -231,7 +232,7 @@ func TestDeadlineStaysOnceTheContextIsCanceled(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		l := acquire(t, open(t, c, "a"), "L")
 		deadline := l.Deadline()
-		l.Expire()
+		unsupported.Expire(l)
 		acquire(t, open(t, c, "b"), "L") // although the keepalives continue
 		wantEqual(t, "deadline", l.Deadline(), deadline)
 		wantEqual(t, "delay of the next grant", time.Since(deadline), 0)
@@ -242,7 +243,7 @@ func TestExtendedWakesEveryCallerOnlyForALaterDeadline(t *testing.T) {
 	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
 		s := open(t, spy.client, "a", client.SessionTTL(time.Hour))
 		l := acquire(t, s, "L", client.TTL(10*time.Second))
-		first, second := l.Extended(), l.Extended()
+		first, second := unsupported.NextExtension(l), unsupported.NextExtension(l)
 		check(t, l.Renew(t.Context(), time.Second))
 		wantEqual(t, "closed without an extension", isClosed(first), false)
 
@@ -254,7 +255,7 @@ func TestExtendedWakesEveryCallerOnlyForALaterDeadline(t *testing.T) {
 		wantEqual(t, "both closed", isClosed(first) && isClosed(second), true)
 		time.Sleep(time.Second)
 		wantEqual(t, "deadline", l.Deadline().Sub(spy.start), 105900*time.Millisecond)
-		wantEqual(t, "the next channel is closed", isClosed(l.Extended()), false)
+		wantEqual(t, "the next channel is closed", isClosed(unsupported.NextExtension(l)), false)
 	})
 }
 
@@ -292,7 +293,7 @@ func TestReleaseIsNoLoss(t *testing.T) {
 			return spy.engine.RoundTrip(ctx, req)
 		})
 		check(t, l.Release(t.Context()))
-		l.Expire()
+		unsupported.Expire(l)
 		time.Sleep(time.Minute)
 		check(t, s.Close())
 		wantOtherError(t, context.Cause(l.Context()), client.ErrLeaseLost)
@@ -316,7 +317,7 @@ func TestFailedReleaseContinuesInBackground(t *testing.T) {
 		wantLock(t, c, "canceled", "")
 
 		lost := acquire(t, s, "lost")
-		lost.Expire()
+		unsupported.Expire(lost)
 		for range 2 {
 			wantError(t, lost.Release(canceledContext()), client.ErrLeaseLost)
 		}
@@ -417,7 +418,7 @@ func TestRevokedLeaseIsNotRecordedAsExpired(t *testing.T) {
 		l := acquire(t, open(t, spy.client, "a"), "L")
 		revoke(t, c, l, false)
 		<-l.Context().Done()
-		l.Expire()
+		unsupported.Expire(l)
 		wantError(t, l.Release(t.Context()), client.ErrRevoked)
 		requests, _ := spy.sent("release")
 		wantEqual(t, "expired", requests[0].GetRelease().Expired, false)

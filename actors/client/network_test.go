@@ -111,7 +111,7 @@ func TestRejectionOfEveryProbeReachesTheCaller(t *testing.T) {
 		time.Sleep(time.Minute) // so that these calls begin with a probe
 		ctx := within(t, time.Hour)
 		wantResult(t, write(ctx, c), ErrPermissionDenied)
-		wantResult(t, c.Admin(ctx, transferLeader), ErrPermissionDenied)
+		wantResult(t, c.admin(ctx, transferLeader), ErrPermissionDenied)
 		wantResult(t, ctx.Err(), nil)
 	})
 }
@@ -137,7 +137,7 @@ func TestKeepAliveIsRepeatedOnTheOnlyMemberLeft(t *testing.T) {
 				members[0].once("KeepAlive", first)
 				members[1].down.Store(true)
 				members[2].down.Store(true)
-				_, err := c.KeepAlive(within(t, 2100*time.Millisecond), "id", 0)
+				_, err := c.do(within(t, 2100*time.Millisecond), "extend session", "id", new(Session).keepAliveRequest())
 				wantResult(t, err, nil)
 			})
 		})
@@ -151,9 +151,9 @@ func TestSlowKeepAliveKeepsItsOnlyConnection(t *testing.T) {
 			m.dark.Store(true)
 		}
 		members[0].once("KeepAlive", answerAfter(9*time.Second))
-		_, err := c.KeepAlive(within(t, time.Minute), "id", 0)
+		_, err := c.do(within(t, time.Minute), "extend session", "id", new(Session).keepAliveRequest())
 		wantResult(t, err, nil)
-		_, err = c.KeepAlive(within(t, time.Second), "id", 0)
+		_, err = c.do(within(t, time.Second), "extend session", "id", new(Session).keepAliveRequest())
 		wantResult(t, err, nil)
 	})
 }

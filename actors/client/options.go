@@ -29,9 +29,9 @@ func Metadata(metadata map[string]string) SessionOption {
 	return func(o *sessionOptions) { o.req.Metadata = maps.Clone(metadata) }
 }
 
-// AbortLogger is for package job. It sends the warning about a session that is a deadlock victim
-// many times in a row to log, instead of the client's logger.
-func AbortLogger(log *slog.Logger) SessionOption {
+// abortLogger sends the warning about a session that is a deadlock victim many times in a row to
+// log, instead of the client's logger.
+func abortLogger(log *slog.Logger) SessionOption {
 	return func(o *sessionOptions) { o.abortLog = log }
 }
 
@@ -89,9 +89,7 @@ func OnQueued(fn func(lock string, resp *AcquireResponse)) Option {
 	return func(o *acquireOptions) { o.onQueued = fn }
 }
 
-// OnLongWait is for the lkactor command. It calls fn instead of logging a long wait: once with the
-// holders after 3 s, and then once more with the lease if the lock is granted. fn runs like that of
-// [OnQueued].
-func OnLongWait(fn func(lock string, waited time.Duration, resp *AcquireResponse)) Option {
+// onLongWait implements unsupported.OnLongWait.
+func onLongWait(fn func(lock string, waited time.Duration, resp *AcquireResponse)) Option {
 	return func(o *acquireOptions) { o.onLongWait = fn }
 }

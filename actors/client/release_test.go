@@ -10,6 +10,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/unsupported"
 )
 
 func TestReleasedLeaseLeavesItsGroup(t *testing.T) {
@@ -114,7 +115,7 @@ func TestUpgradeErrorSaysWhatToDo(t *testing.T) {
 
 func TestReleaseDoesNotClearALoss(t *testing.T) {
 	losses := map[string]func(*testing.T, *client.Client, *client.Session, *client.Lease){
-		"expiry": func(_ *testing.T, _ *client.Client, _ *client.Session, l *client.Lease) { l.Expire() },
+		"expiry": func(_ *testing.T, _ *client.Client, _ *client.Session, l *client.Lease) { unsupported.Expire(l) },
 		"expiry that no timer has noticed": func(_ *testing.T, _ *client.Client, s *client.Session, _ *client.Lease) {
 			s.Stall(time.Minute)
 		},
@@ -159,7 +160,7 @@ func TestReleaseRacesWithALoss(t *testing.T) {
 			l := g.Lease("A")
 			var wg sync.WaitGroup
 			var lost bool
-			wg.Go(l.Expire)
+			wg.Go(func() { unsupported.Expire(l) })
 			wg.Go(func() { lost = errors.Is(l.Release(t.Context()), client.ErrLeaseLost) })
 			wg.Wait()
 			wantEqual(t, "the group is canceled", g.Context().Err() != nil, lost)

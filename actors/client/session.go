@@ -30,18 +30,18 @@ type Session struct {
 	base   context.Context // see leaseParent
 	turn   chan struct{}   // full while an acquire is in progress (step 3)
 
-	abortLog  *slog.Logger // see AbortLogger
+	abortLog  *slog.Logger // see abortLogger
 	closeOnce *closeOnce
 
 	mu        sync.Mutex // also guards the session's leases and groups
 	keepAlive keepAliveState
-	closing   bool                // Close or Detach has been called
+	closing   bool                // Close or detach has been called
 	running   map[*Group]struct{} // the groups of the functions that are running; see Transact
 	idle      chan struct{}       // closed when running becomes empty; set by Close
 	seq       uint64              // of the latest acquire
 	poll      *call               // the latest acquire's call, while it is running
 	leases    map[string]*Lease   // by lock, until they end or their release is sent
-	waited    time.Duration       // see Waited
+	waited    time.Duration       // see totalWait
 	// unreported is the last lease that was found to be revoked by force after its context had been
 	// canceled. Close reports it.
 	unreported *Lease
@@ -108,10 +108,9 @@ func (s *Session) Done() <-chan struct{} { return s.ctx.Done() }
 // Err returns nil until Done is closed, and then [ErrClosed], [ErrSessionNotFound] or [ErrStopped].
 func (s *Session) Err() error { return context.Cause(s.ctx) }
 
-// Waited is for package job. It returns the total time that the session has spent acquiring locks,
-// successfully or not, and pausing in [Session.Transact] as a deadlock victim. A wait counts once
-// it has ended.
-func (s *Session) Waited() time.Duration {
+// totalWait returns the time that the session has spent acquiring locks, successfully or not, and
+// pausing in [Session.Transact] as a deadlock victim. A wait counts once it has ended.
+func (s *Session) totalWait() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.waited

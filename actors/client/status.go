@@ -16,15 +16,12 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
 
-// statusGrace is how long ClusterStatus waits for the other endpoints once one has responded. It
+// statusGrace is how long clusterStatus waits for the other endpoints once one has responded. It
 // outlasts an election.
 const statusGrace = 3 * time.Second
 
-// ClusterStatus is for the lkactor command. It returns one member's view of the cluster, preferring
-// a member that knows a leader. Unlike [Dial], it succeeds without a quorum. It retries until a
-// member responds or ctx is done. It returns an error if the endpoints that respond belong to
-// different clusters. unresolved has an error for each endpoint that the DNS kept from responding.
-func (cfg Config) ClusterStatus(ctx context.Context) (view *pb.ClusterStatus, unresolved []error, err error) {
+// clusterStatus implements unsupported.ClusterStatus.
+func clusterStatus(ctx context.Context, cfg Config) (view *pb.ClusterStatus, unresolved []error, err error) {
 	if err := cfg.validate(); err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", ErrInvalidArgument, err)
 	}

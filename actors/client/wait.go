@@ -43,7 +43,7 @@ func (w *waitReporter) granted(resp *pb.AcquireResponse) {
 	}
 }
 
-// logLongWait is the default for [OnLongWait].
+// logLongWait reports a long wait, unless the acquire has its own onLongWait.
 func (s *Session) logLongWait(lock string, waited time.Duration, resp *AcquireResponse) {
 	log := s.client.log.With("session", s.name, "lock", lock)
 	if resp.Lease != nil {

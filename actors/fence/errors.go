@@ -23,8 +23,8 @@ var (
 
 	// ErrOutcomeUnknown means that the write may have been applied or may still be in flight, so a
 	// read alone cannot reveal the outcome. Retry it if it is idempotent; otherwise see
-	// docs/guides/fencing.md.
-	ErrOutcomeUnknown = errors.New("fence: the outcome of the write is unknown")
+	// docs/guides/fencing.md. It is the same error as client.ErrOutcomeUnknown.
+	ErrOutcomeUnknown = lease.ErrOutcomeUnknown
 )
 
 // A StaleError reports a write that was rejected for its token. It matches [ErrStale].

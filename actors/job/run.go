@@ -41,7 +41,7 @@ func Run(c *client.Client, t Task, opts ...client.SessionOption) actor.Producer 
 	t.Locks = slices.Clone(t.Locks)
 	open := func(ctx context.Context, log *slog.Logger) (*client.Session, error) {
 		// A client logs nothing by default, but an actor system always has a logger.
-		opts := append(slices.Clip(opts), client.AbortLogger(log))
+		opts := append(slices.Clip(opts), abortLogger(log))
 		return c.NewSession(ctx, t.Name, opts...)
 	}
 	return func() actor.Actor { return &jobActor{task: t, open: open} }

@@ -139,7 +139,7 @@ func (w *worker) runSession(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer func() { w.totals.waited += session.Waited() }()
+	defer func() { w.totals.waited += totalWait(session) }()
 	defer w.closeSession(session)
 	return session.TransactAndClose(ctx, w.attempt)
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 )
 
@@ -25,7 +26,7 @@ func TestRemoteClients(t *testing.T) {
 	b := newSession(t, h.address, "b")
 	l, err := a.Acquire(t.Context(), "L")
 	check(t, err)
-	extended := l.Extended()
+	extended := unsupported.NextExtension(l)
 	m, err := b.Acquire(t.Context(), "M")
 	check(t, err)
 	_, err = b.Acquire(t.Context(), "L", client.NoWait())

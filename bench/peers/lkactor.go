@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/bench/internal/harness"
 )
 
@@ -126,7 +127,7 @@ func (s *lkactorSession) acquireRetrying(ctx context.Context, lock string) error
 
 func (s *lkactorSession) hold(renewed func(time.Time)) {
 	for s.lease.Context().Err() == nil {
-		extended := s.lease.Extended()
+		extended := unsupported.NextExtension(s.lease)
 		renewed(s.lease.Deadline())
 		select {
 		case <-extended:

@@ -1,6 +1,13 @@
 package lease
 
-import "strings"
+import (
+	"errors"
+	"strings"
+)
+
+// ErrOutcomeUnknown means that a write may have taken effect, or may still do so. The public
+// packages share it, so that one check covers the service and every store.
+var ErrOutcomeUnknown = errors.New("outcome unknown")
 
 // A Code is the reason why a plain operation failed (O). It implements error, so callers can match
 // it with errors.Is. Zero means no failure.

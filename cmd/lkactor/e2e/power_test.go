@@ -21,6 +21,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
@@ -321,7 +322,7 @@ func (l *ledger) checkLeases(endpoints []string) {
 		for _, holder := range lock.Holders {
 			found[lock.Name] = holder.Lease.Token
 			if !strings.HasPrefix(lock.Name, "kept/") {
-				_, err := c.CloseSession(ctx, holder.Session.Id)
+				_, err := unsupported.CloseSession(ctx, c, holder.Session.Id)
 				check(l.t, err)
 			}
 		}

@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"os/exec"
 	"strings"
@@ -72,9 +73,10 @@ func startDaemon(t *testing.T, dir string) *daemon {
 func TestRestartAfterKillDoesNotWaitForTheTTL(t *testing.T) {
 	dir := t.TempDir()
 	first := startDaemon(t, dir)
-	outside, err := first.client.NewSession(t.Context(), "outside", client.SessionTTL(time.Hour))
+	resp, err := http.Post("http://"+first.address+"/lkactor.v1.LockService/OpenSession", "application/json",
+		strings.NewReader(`{"name": "outside", "ttl": "3600s"}`))
 	check(t, err)
-	outside.Detach()
+	check(t, resp.Body.Close())
 	check(t, first.Process.Kill())
 	first.Wait()
 

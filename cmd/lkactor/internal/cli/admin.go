@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
 
@@ -20,7 +21,7 @@ type AdminConn = pbconnect.AdminServiceClient
 // calls run inside client.Client.Admin.
 func AdminCommand(cmd *cobra.Command, run func(context.Context, AdminConn, []string) error) *cobra.Command {
 	return connectedCommand(cmd, adminTimeout, func(ctx context.Context, c *client.Client, args []string) error {
-		return c.Admin(ctx, func(ctx context.Context, admin AdminConn) error {
+		return unsupported.Admin(ctx, c, func(ctx context.Context, admin AdminConn) error {
 			return run(ctx, admin, args)
 		})
 	})

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -74,7 +75,7 @@ func (b *blocker) MarshalJSON() ([]byte, error) {
 }
 
 func printRootBlockers(ctx context.Context, c *client.Client, out *cli.Reporter) error {
-	stats, err := c.GetStats(ctx)
+	stats, err := unsupported.GetStats(ctx, c)
 	if err != nil {
 		return err
 	}

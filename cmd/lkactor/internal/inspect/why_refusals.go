@@ -7,6 +7,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -18,7 +19,7 @@ const maxRefusingLeases = 20
 
 // printRefusingLeases prints a table of the leases that have refused requests, if there are any.
 func printRefusingLeases(ctx context.Context, c *client.Client, out *cli.Reporter) error {
-	leases, err := c.RefusingLeases(ctx, &pb.ListProblemsRequest{PageSize: maxRefusingLeases})
+	leases, err := unsupported.RefusingLeases(ctx, c, &pb.ListProblemsRequest{PageSize: maxRefusingLeases})
 	if err != nil || len(leases) == 0 {
 		return err
 	}
@@ -57,7 +58,7 @@ func (t *waitTree) addRefusals(ctx context.Context) error {
 	seen := make(map[string]bool) // a session is often named after its lock
 	for _, req := range requests {
 		req.PageSize = maxRefusingLeases
-		leases, err := t.client.RefusingLeases(ctx, req)
+		leases, err := unsupported.RefusingLeases(ctx, t.client, req)
 		if err != nil {
 			return err
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/run/guard"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -135,7 +136,7 @@ func (a *acquireFlags) acquireAndDetach(ctx context.Context, stdout, stderr io.W
 		held.abandon()
 		return err
 	}
-	held.session.Detach()
+	unsupported.Detach(held.session)
 	return nil
 }
 
@@ -146,7 +147,7 @@ func (a *acquireFlags) checkQuota(ctx context.Context, c *client.Client) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, a.conn.Timeout)
 	defer cancel()
-	maxTTL, err := c.MaxTTL(ctx)
+	maxTTL, err := unsupported.MaxTTL(ctx, c)
 	if err != nil {
 		return cli.ServiceError(err)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -99,7 +100,7 @@ func (s detachedSession) check(leases []*pb.Lease) error {
 // renew extends the session by its TTL, which it first raises to ttl if that is longer, and checks
 // its leases.
 func (s detachedSession) renew(ctx context.Context, c *client.Client, ttl time.Duration) ([]*pb.Lease, error) {
-	leases, err := c.KeepAlive(ctx, s.id, ttl)
+	leases, err := unsupported.KeepAlive(ctx, c, s.id, ttl)
 	if err != nil {
 		return nil, sessionError(s.id, err)
 	}

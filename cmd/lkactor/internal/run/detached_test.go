@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -19,7 +20,7 @@ import (
 // detach returns a session with the locks a and b and a TTL of an hour, as acquire leaves it.
 func (h *harness) detach() detachedSession {
 	held := h.mustAcquire("--lock a --lock b --ttl 1h")
-	held.session.Detach()
+	unsupported.Detach(held.session)
 	return detachedSession{id: held.session.ID(), lockCount: 2}
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/run/guard"
 )
@@ -61,7 +62,7 @@ func (f *lockFlags) acquire(
 
 // warnIfTooFar warns if --ttl is too short for the distance to the service.
 func (f *lockFlags) warnIfTooFar(c *client.Client, stderr io.Writer) {
-	if safe, latency := c.SafeTTL(); f.ttl < safe {
+	if safe, latency := unsupported.SafeTTL(c); f.ttl < safe {
 		cli.PrintLine(stderr, fmt.Sprintf("lkactor: the TTL is too short for the latency of the lock service (%v), "+
 			"so a failover can stop this job; use --ttl %v or more", latency, safe))
 	}
@@ -106,7 +107,7 @@ func (h *heldLocks) awaitMargin(ctx context.Context) error {
 	for _, l := range h.group.Leases() {
 		for {
 			// Get the channel before reading the deadline, so that no extension is missed.
-			extended := l.Extended()
+			extended := unsupported.NextExtension(l)
 			if held.Err() != nil || time.Until(l.Deadline()) >= h.ttl/2 {
 				break
 			}
@@ -158,7 +159,7 @@ func (h *heldLocks) expire() {
 		return
 	}
 	for _, l := range h.group.Leases() {
-		l.Expire()
+		unsupported.Expire(l)
 	}
 }
 
@@ -167,7 +168,7 @@ func (h *heldLocks) expire() {
 func (h *heldLocks) loss() error {
 	for _, l := range h.group.Leases() {
 		if time.Until(l.Deadline()) <= 0 {
-			l.Expire()
+			unsupported.Expire(l)
 		}
 	}
 	return context.Cause(h.group.Context())

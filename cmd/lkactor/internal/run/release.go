@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -34,7 +35,7 @@ That includes a session that an earlier 'lkactor release' has ended.`,
 }
 
 func release(ctx context.Context, c *client.Client, s detachedSession, leases []*pb.Lease) ([]*pb.Lease, error) {
-	resp, err := c.CloseSession(ctx, s.id)
+	resp, err := unsupported.CloseSession(ctx, c, s.id)
 	if err != nil {
 		return nil, err
 	}

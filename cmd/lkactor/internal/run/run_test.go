@@ -20,6 +20,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/run/guard"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -88,7 +89,7 @@ func jobSurvives(ctx context.Context, c *client.Client, lock string, ttl time.Du
 	}
 	l := held.group.Leases()[0]
 	for end := time.Now().Add(2 * ttl); time.Now().Before(end); {
-		extended := l.Extended()
+		extended := unsupported.NextExtension(l)
 		untilSIGTERM := time.Until(l.Deadline()) - guard.StopTime(ttl)
 		select {
 		case <-extended:

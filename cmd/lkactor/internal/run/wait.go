@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -80,7 +81,7 @@ func (w *waitClock) option() client.Option {
 // printLongWaits returns the acquire option that prints a line about a long wait, and another at
 // its grant.
 func printLongWaits(stderr io.Writer) client.Option {
-	return client.OnLongWait(func(lock string, waited time.Duration, resp *pb.AcquireResponse) {
+	return unsupported.OnLongWait(func(lock string, waited time.Duration, resp *pb.AcquireResponse) {
 		if resp.Lease != nil {
 			cli.PrintLine(stderr, fmt.Sprintf("lkactor: acquired %q after %s", lock, cli.ShortDuration(waited)))
 			return
