@@ -38,8 +38,8 @@ const (
 	// ItemBytes is the overhead charged for each request in a Batch.
 	ItemBytes = 256
 
-	// A user's limit is bytesPerRequest times the in-flight quota, but at least MinLimit. The
-	// reserve has the same size.
+	// MinLimit is the lowest limit of a user. Above it, the limit is bytesPerRequest times the
+	// in-flight quota. The reserve has the same size.
 	MinLimit        = 4 << 20
 	bytesPerRequest = 2 << 10
 )
