@@ -11,6 +11,7 @@ import (
 	"go.opentelemetry.io/otel/metric"
 
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/internal/opaque"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/access"
@@ -32,9 +33,12 @@ type Token = lease.Token
 // of one user. See [access.Quota] for its fields, and docs/reference/limits.md for their defaults.
 type Quota = access.Quota
 
-// A Journal stores an engine's commands before they are applied. Use the one that durable.Open
-// returns. The methods are for the engine, and may change in any release.
-type Journal = sequencer.Journal
+// A Journal stores an engine's commands before they are applied. The only implementation is the
+// *durable.Journal that durable.Open returns. It is an interface so that a program with an
+// in-memory engine does not link Raft.
+type Journal interface{ journalCarrier }
+
+type journalCarrier = opaque.Carrier[sequencer.Journal]
 
 // Config configures an [Engine]. The zero value is a working in-memory engine.
 type Config struct {
@@ -77,14 +81,18 @@ type Config struct {
 // A panic in any of its actors, or a journal failure, stops the engine. It is never restarted
 // automatically, because a restart without its state would repeat tokens.
 type Engine struct {
+	sequencerBox // for the server, which submits requests on behalf of its users
+
 	sequencer *sequencer.Handle
-	journal   Journal
+	journal   sequencer.Journal
 	log       *engineLog
 	metrics   *metrics
 
 	requestStop context.CancelFunc
 	finished    chan struct{} // closed when the actors, the journal and the logger have stopped
 }
+
+type sequencerBox = opaque.Box[*sequencer.Handle]
 
 // Start starts an engine in system. The caller must stop it; shutting down the system does not.
 // With a journal, Start does not wait for an election, and clients retry until there is a leader.
@@ -100,9 +108,9 @@ func start(system *actor.ActorSystem, config Config) (*Engine, error) {
 	if system == nil {
 		return nil, errors.New("the actor system is nil")
 	}
-	// A nil pointer usually comes from a failed Open. Running in memory would repeat tokens.
-	if v := reflect.ValueOf(config.Journal); v.Kind() == reflect.Pointer && v.IsNil() {
-		return nil, fmt.Errorf("the journal is a nil %T; leave Config.Journal unset to run in memory", config.Journal)
+	journal, err := config.journal()
+	if err != nil {
+		return nil, err
 	}
 
 	metrics, err := newMetrics(config.Meter)
@@ -112,7 +120,7 @@ func start(system *actor.ActorSystem, config Config) (*Engine, error) {
 
 	log := newEngineLog(config.Logger)
 	e := &Engine{
-		journal:  config.Journal,
+		journal:  journal,
 		log:      log,
 		metrics:  metrics,
 		finished: make(chan struct{}),
@@ -120,7 +128,7 @@ func start(system *actor.ActorSystem, config Config) (*Engine, error) {
 	handle, err := sequencer.Spawn(system, sequencer.Config{
 		Name:       config.Name,
 		Inline:     config.Inline,
-		Journal:    config.Journal,
+		Journal:    journal,
 		TokenFloor: config.TokenFloor,
 		Quota:      config.Quota,
 		Logger:     log.Logger,
@@ -130,13 +138,17 @@ func start(system *actor.ActorSystem, config Config) (*Engine, error) {
 			metrics.recordEvent(event)
 			log.event(event, silence)
 		},
-		OnLimit: e.RecordRejection,
+		OnLimit: func(user string, err *pb.Error) {
+			metrics.recordRejected(user, err.Field)
+			log.limit(user, err)
+		},
 	})
 	if err != nil {
 		log.close()
 		return nil, err
 	}
 	e.sequencer = handle
+	e.sequencerBox = opaque.New(handle)
 
 	err = metrics.observe(handle, e.journal)
 	if err == nil && e.journal != nil {
@@ -162,6 +174,23 @@ func start(system *actor.ActorSystem, config Config) (*Engine, error) {
 	return e, nil
 }
 
+// journal returns what c.Journal carries, or nil for an in-memory engine. It rejects a journal that
+// was never opened, because running in memory instead would repeat tokens.
+func (c Config) journal() (sequencer.Journal, error) {
+	if c.Journal == nil {
+		return nil, nil
+	}
+	// A nil pointer usually comes from a failed Open.
+	if v := reflect.ValueOf(c.Journal); v.Kind() == reflect.Pointer && v.IsNil() {
+		return nil, fmt.Errorf("the journal is a nil %T; leave Config.Journal unset to run in memory", c.Journal)
+	}
+	journal := opaque.Open(c.Journal)
+	if journal == nil {
+		return nil, errors.New("the journal is not open; get one from durable.Open")
+	}
+	return journal, nil
+}
+
 func (e *Engine) shutDown() {
 	if e.journal != nil {
 		// Stop the journal first, because a leader needs its sequencer to transfer leadership.
@@ -176,12 +205,17 @@ func (e *Engine) shutDown() {
 
 // Client returns a new in-process client. It works on every member of a cluster, because a
 // follower forwards the calls to the leader. It logs to [Config.Logger].
-func (e *Engine) Client() *client.Client { return client.New(loggingTransport{e}) }
+func (e *Engine) Client() *client.Client {
+	return client.New(loggingTransport{e.sequencer, e.log.Logger})
+}
 
 // A loggingTransport passes the engine's logger to [client.New].
-type loggingTransport struct{ *Engine }
+type loggingTransport struct {
+	client.Transport
+	logger *slog.Logger
+}
 
-func (t loggingTransport) Logger() *slog.Logger { return t.log.Logger }
+func (t loggingTransport) Logger() *slog.Logger { return t.logger }
 
 // PID returns the address of the sequencer actor, which answers a *pb.Request message with a
 // *pb.Response, on every member of a cluster. Any actor that can reach it can also revoke leases
@@ -190,50 +224,6 @@ func (t loggingTransport) Logger() *slog.Logger { return t.log.Logger }
 // This is the low-level interface. It speaks the wire schema, package sequencer/pb, and leaves
 // keepalives, retries and deadlines to the caller, as docs/reference/protocol.md describes.
 func (e *Engine) PID() *actor.PID { return e.sequencer.PID() }
-
-// Quota is for package server. It returns [Config.Quota] with its defaults.
-func (e *Engine) Quota() Quota { return e.sequencer.Quota() }
-
-// Overloaded is for package server. It reports whether this process is so short of CPU that the
-// engine refuses to open sessions for a server's users.
-func (e *Engine) Overloaded() bool { return e.sequencer.Overloaded() }
-
-// RecordRejection is for package server. It reports in the engine's log and metrics that a limit
-// has rejected a request of the named user. A server calls it for the limits that it enforces
-// itself.
-func (e *Engine) RecordRejection(user string, err *pb.Error) {
-	e.metrics.recordRejected(user, err.Field)
-	e.log.limit(user, err)
-}
-
-// Send is for package server. It delivers calls to the leader's sequencer, without waiting for
-// their responses. It blocks while the mailbox is full, until ctx ends. An error is a *pb.Error and
-// means that none of the calls was sent. Jobs use [Engine.Client].
-func (e *Engine) Send(ctx context.Context, calls ...*sequencer.Call) error {
-	return e.sequencer.Send(ctx, calls...)
-}
-
-// RoundTrip sends one request and waits for its response. It implements client.Transport. It
-// returns an error only if ctx ends first, in which case the request may still take effect.
-func (e *Engine) RoundTrip(ctx context.Context, req *client.Request) (*client.Response, error) {
-	replies := make(chan *pb.Response, 1)
-	call := &sequencer.Call{
-		Request:   req,
-		Reply:     func(r *pb.Response) { replies <- r },
-		Abandoned: ctx.Done(),
-	}
-	if err := e.Send(ctx, call); err != nil {
-		return err.(*pb.Error).Response(), nil
-	}
-	select {
-	case resp := <-replies:
-		return resp, nil
-	case <-e.Done():
-		return pb.Errorf(pb.Reason_REASON_STOPPED, "%v", e.sequencer.Err()).Response(), nil
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-}
 
 // Stop stops the engine, fails its pending requests and returns [Engine.Err]. It does not end any
 // session: with a journal, sessions continue after a restart or on the next leader. If ctx ends

@@ -19,6 +19,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/durable"
+	"github.com/leasekeeper/lkactor/actors/internal/opaque"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/access"
@@ -71,12 +72,14 @@ func TestStartErrors(t *testing.T) {
 		system := newSystem()
 		engine := must(actors.Start(system, actors.Config{Name: "locks"}))
 		defer engine.Stop(t.Context())
+		full := &brokenJournal{startErr: errors.New("disk full")}
 		for want, config := range map[string]actors.Config{
 			`actor "locks"`:        {Name: "locks"},
 			"token_floor":          {TokenFloor: lease.MaxTokenFloor + 1},
 			"quota leases must be": {Quota: access.Quota{Leases: -1}},
 			"nil *durable.Journal": {Journal: (*durable.Journal)(nil)},
-			"disk full":            {Journal: &brokenJournal{startErr: errors.New("disk full")}},
+			"disk full":            {Journal: opaque.New[sequencer.Journal](full)},
+			"journal is not open":  {Journal: new(durable.Journal)},
 		} {
 			if _, err := actors.Start(system, config); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("got error %v, want one with %q", err, want)
@@ -95,7 +98,7 @@ func TestStartRequiresASystem(t *testing.T) {
 func TestJournalFailureStopsTheEngine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		journal := new(brokenJournal)
-		engine, c := start(t, actors.Config{Journal: journal})
+		engine, c := start(t, actors.Config{Journal: opaque.New[sequencer.Journal](journal)})
 		time.AfterFunc(time.Second, func() { journal.replica.Fail(io.ErrShortWrite) })
 		if _, err := c.NewSession(t.Context(), "a"); !errors.Is(err, client.ErrStopped) {
 			t.Errorf("NewSession: got %v, want ErrStopped", err)
@@ -135,7 +138,7 @@ func TestLoggerAndMeter(t *testing.T) {
 			{Op: &pb.Request_Acquire{Acquire: &pb.AcquireRequest{SessionId: a.ID(), Seq: 9, Lock: "N"}}},
 			{Op: &pb.Request_Revoke{Revoke: &pb.RevokeRequest{Lock: "N", Token: 1}}},
 		} {
-			must(engine.RoundTrip(ctx, req))
+			must(opaque.Open(engine).RoundTrip(ctx, req))
 		}
 		time.Sleep(time.Minute)
 
@@ -191,11 +194,11 @@ func TestLogBlamesAnOutageForAnExpiry(t *testing.T) {
 		}
 		run(func(engine *actors.Engine) {
 			open := &pb.Request{Op: &pb.Request_OpenSession{OpenSession: &pb.OpenSessionRequest{Name: "job"}}}
-			id := must(engine.RoundTrip(t.Context(), open)).GetOpenSession().GetSessionId()
+			id := must(opaque.Open(engine).RoundTrip(t.Context(), open)).GetOpenSession().GetSessionId()
 			acquire := &pb.AcquireRequest{SessionId: id, Seq: 1, Lock: "L"}
-			must(engine.RoundTrip(t.Context(), &pb.Request{Op: &pb.Request_Acquire{Acquire: acquire}}))
+			must(opaque.Open(engine).RoundTrip(t.Context(), &pb.Request{Op: &pb.Request_Acquire{Acquire: acquire}}))
 			time.Sleep(time.Second)
-			must(engine.RoundTrip(t.Context(), open)) // the last command before the outage
+			must(opaque.Open(engine).RoundTrip(t.Context(), open)) // the last command before the outage
 		})
 		time.Sleep(time.Minute)
 		run(func(*actors.Engine) { time.Sleep(time.Minute) })

@@ -20,6 +20,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/server"
+	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -157,7 +158,7 @@ func (p consolePage) refresh(b *testing.B, address string) {
 func startBusyServer(b *testing.B, locks int) (address string, pages []consolePage) {
 	engine := startEngine(b, newSystem(b), actors.Config{})
 	send := func(req *pb.Request) *pb.Response {
-		resp, err := engine.RoundTrip(b.Context(), req)
+		resp, err := unsupported.Transport(engine).RoundTrip(b.Context(), req)
 		if err != nil || resp.GetError() != nil {
 			b.Fatal(err, resp)
 		}

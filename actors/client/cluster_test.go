@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/internal/opaque"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -49,7 +50,7 @@ func startCluster(t *testing.T) *cluster {
 	c := &cluster{t: t, lastEntry: time.Now()}
 	for range clusterSize {
 		m := &member{cluster: c, system: newSystem()}
-		m.engine = startEngineOn(t, m.system, actors.Config{Journal: m})
+		m.engine = startEngineOn(t, m.system, actors.Config{Journal: opaque.New[sequencer.Journal](m)})
 		c.members = append(c.members, m)
 	}
 	c.elect(0)
@@ -59,7 +60,7 @@ func startCluster(t *testing.T) *cluster {
 
 // RoundTrip sends a request to the latest leader.
 func (c *cluster) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Response, error) {
-	return c.leader.Load().engine.RoundTrip(ctx, req)
+	return direct(c.leader.Load().engine).RoundTrip(ctx, req)
 }
 
 // stall keeps the leader from committing until it is deposed.
@@ -202,7 +203,7 @@ func TestWatchContinuesAcrossLeaderChange(t *testing.T) {
 func TestEmbeddedClientWorksOnAFollower(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := startCluster(t)
-		c := newClient(t, cluster.members[0].engine.RoundTrip)
+		c := newClient(t, direct(cluster.members[0].engine).RoundTrip)
 		s := open(t, c, "a")
 		l := acquire(t, s, "A")
 		cluster.depose(false)
@@ -228,7 +229,7 @@ func TestEmbeddedClientWaitsForALeader(t *testing.T) {
 	for _, next := range []int{0, 1} { // the client's own member, and another
 		synctest.Test(t, func(t *testing.T) {
 			cluster := startCluster(t)
-			c := newClient(t, cluster.members[0].engine.RoundTrip)
+			c := newClient(t, direct(cluster.members[0].engine).RoundTrip)
 			s := open(t, c, "a")
 			l := acquire(t, s, "A")
 			cluster.depose(false)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/internal/opaque"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -119,6 +120,9 @@ func startEngineOn(t testing.TB, system *actor.ActorSystem, cfg actors.Config) *
 	return engine
 }
 
+// direct returns the transport of engine.Client.
+func direct(engine *actors.Engine) client.Transport { return opaque.Open(engine) }
+
 func eventually(t testing.TB, what string, cond func() bool) {
 	t.Helper()
 	deadline := time.Now().Add(time.Minute)
@@ -134,7 +138,7 @@ func eventually(t testing.TB, what string, cond func() bool) {
 func inBubble(t *testing.T, test func(*testing.T, *actors.Engine, *client.Client)) {
 	synctest.Test(t, func(t *testing.T) {
 		engine := startEngine(t)
-		test(t, engine, newClient(t, engine.RoundTrip))
+		test(t, engine, newClient(t, direct(engine).RoundTrip))
 	})
 }
 

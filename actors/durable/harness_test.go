@@ -30,8 +30,10 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/node"
+	"github.com/leasekeeper/lkactor/actors/internal/opaque"
 	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -137,12 +139,24 @@ func freeAddresses(t testing.TB, names ...string) map[string]string {
 // A testMember is a journal and its engine. It is stopped when the test ends, if it is still
 // running.
 type testMember struct {
-	*Journal
+	backend
 	parts  *parts
 	dir    string
 	t      testing.TB
-	engine *actors.Engine
+	engine testEngine
 	reader metric.Reader // set for the members of a cluster
+}
+
+// A testEngine is an engine that also takes requests as it does from a server.
+type testEngine struct {
+	*actors.Engine
+	submitter
+}
+
+type submitter interface {
+	client.Transport
+	Send(context.Context, ...*sequencer.Call) error
+	Overloaded() bool
 }
 
 func tryStart(t testing.TB, dir string, o Options, config actors.Config) (*testMember, error) {
@@ -170,7 +184,8 @@ func startEngine(t testing.TB, j *Journal, config actors.Config) (*testMember, e
 	if err != nil {
 		return nil, errors.Join(err, j.Close())
 	}
-	m := &testMember{Journal: j, parts: j.running.Load(), dir: j.store.Dir(), t: t, engine: engine}
+	m := &testMember{backend: backend{j}, parts: j.running.Load(), dir: j.store.Dir(), t: t}
+	m.engine = testEngine{engine, opaque.Open(engine)}
 	t.Cleanup(func() { _ = m.shutDown() })
 	return m, nil
 }

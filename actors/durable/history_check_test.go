@@ -317,7 +317,7 @@ func compareEvents(got, want []*pb.Event) error {
 // chapters.
 func (m *testMember) stopAndCheckHistory(wantGaps int) []*chapter {
 	m.t.Helper()
-	m.Journal.Stop()
+	m.backend.Stop()
 	state := m.records()
 	m.stop()
 	chapters := readChapters(m.t, m.dir)

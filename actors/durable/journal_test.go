@@ -44,8 +44,9 @@ func TestJournalServesOneEngine(t *testing.T) {
 	} {
 		wantReason(t, "before the start", err, pb.Reason_REASON_NOT_LOGGED)
 	}
-	voters, _ := j.Voters()
-	equal(t, "metrics before the start", fmt.Sprint(j.ClusterID(), voters, j.Elections(), j.DroppedHistory()), "0 0 0")
+	b := backend{j}
+	voters, _ := b.Voters()
+	equal(t, "metrics before the start", fmt.Sprint(b.ClusterID(), voters, b.Elections(), b.DroppedHistory()), "0 0 0")
 
 	m, err := startEngine(t, j, actors.Config{})
 	must(t, err)

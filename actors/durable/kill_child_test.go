@@ -73,7 +73,7 @@ func runChild(t *testing.T, configJSON string) {
 		m.answer(in.Text()).print()
 	}
 	if config.Jobs == 0 {
-		m.Journal.Stop()
+		m.backend.Stop()
 		state := m.records()
 		m.stop()
 		gaps, err := checkHistory(readChapters(t, m.dir), state)

@@ -222,7 +222,7 @@ func (s *simulation) checkDirectories() {
 		m.parts.cancel() // so that the leader does not transfer its leadership
 	}
 	for _, m := range members {
-		m.Journal.Stop()
+		m.backend.Stop()
 		state := m.records()
 		s.fleet.stop(m)
 		if _, err := Verify(m.dir, nil); err != nil {

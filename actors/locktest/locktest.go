@@ -22,6 +22,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/internal/opaque"
 )
 
 // An Env is the environment of one test. It is safe for concurrent use.
@@ -53,7 +54,7 @@ func Run(t *testing.T, test func(t *testing.T, env *Env)) {
 			t.Fatal(err)
 		}
 
-		network := newNetwork(engine)
+		network := newNetwork(opaque.Open(engine))
 		env := &Env{System: system, Client: client.New(network), network: network}
 		t.Cleanup(func() {
 			env.checkLeaks(t, engine.Client())

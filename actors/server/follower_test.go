@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/internal/opaque"
 	"github.com/leasekeeper/lkactor/actors/server/internal/memory"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/access"
@@ -37,7 +38,8 @@ func (l fakeLeader) Forward(calls []*sequencer.Call) bool {
 func startFollower(t *testing.T, config Config) (*harness, fakeLeader) {
 	leader := make(fakeLeader, maxBatchRequests)
 	config.Authenticate = byRole
-	return startWith(t, newPipeListener(), config, actors.Config{Journal: leader}).as("user"), leader
+	engineConfig := actors.Config{Journal: opaque.New[sequencer.Journal](leader)}
+	return startWith(t, newPipeListener(), config, engineConfig).as("user"), leader
 }
 
 // failAll answers each call with an error until the test ends.

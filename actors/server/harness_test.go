@@ -24,6 +24,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/internal/opaque"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -90,7 +91,8 @@ func startOn(t testing.TB, l net.Listener, config Config) *harness {
 	var engineConfig actors.Config
 	commits := new(atomic.Int64)
 	if config.Journal != nil {
-		engineConfig.Journal = countingJournal{config.Journal, commits}
+		counting := countingJournal{opaque.Open(config.Journal), commits}
+		engineConfig.Journal = opaque.New[sequencer.Journal](counting)
 	}
 	h := startWith(t, l, config, engineConfig)
 	h.commits = commits

@@ -24,7 +24,7 @@ func (s *Server) readHistory(ctx context.Context, req *pb.ReadHistoryRequest, se
 	defer end()
 
 	user := x.User
-	err := s.config.Journal.ReadHistory(ctx, req, user, func(page *pb.ReadHistoryResponse) error {
+	err := s.member.ReadHistory(ctx, req, user, func(page *pb.ReadHistoryResponse) error {
 		if err := x.extend(); err != nil {
 			return err
 		}

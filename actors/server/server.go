@@ -20,7 +20,9 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/durable"
+	"github.com/leasekeeper/lkactor/actors/internal/opaque"
 	"github.com/leasekeeper/lkactor/actors/internal/throttle"
+	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
@@ -93,7 +95,8 @@ type Config struct {
 
 // A Server serves one engine. Its methods are safe for concurrent use.
 type Server struct {
-	engine *actors.Engine
+	engine *sequencer.Handle
+	member member // nil without Config.Journal
 	config Config
 	http   *http.Server
 
@@ -106,6 +109,13 @@ type Server struct {
 	stop     context.CancelFunc
 }
 
+// A member is what the server needs from a journal, beyond the methods of [durable.Journal].
+type member interface {
+	Member() string
+	Leader() string
+	ReadHistory(context.Context, *pb.ReadHistoryRequest, *access.User, func(*pb.ReadHistoryResponse) error) error
+}
+
 // New returns a server for engine. The caller remains responsible for stopping the engine. New
 // panics if engine is nil.
 func New(engine *actors.Engine, config Config) *Server {
@@ -113,7 +123,10 @@ func New(engine *actors.Engine, config Config) *Server {
 		panic("server: nil engine")
 	}
 	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
-	s := &Server{engine: engine, config: config}
+	s := &Server{engine: opaque.Open(engine), config: config}
+	if config.Journal != nil {
+		s.member = opaque.Open(config.Journal).(member)
+	}
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.conns = newConns()
 	s.warnings = throttle.Logger(config.Logger, warningBurst, warningInterval)

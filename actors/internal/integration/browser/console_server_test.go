@@ -23,8 +23,8 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/durable"
+	"github.com/leasekeeper/lkactor/actors/internal/opaque"
 	"github.com/leasekeeper/lkactor/actors/server"
-	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -38,7 +38,7 @@ type consoleServer struct {
 	url     string
 }
 
-func startServer(t *testing.T, journal sequencer.Journal, config server.Config) *consoleServer {
+func startServer(t *testing.T, journal actors.Journal, config server.Config) *consoleServer {
 	quiet := slog.New(slog.DiscardHandler)
 	newLogger := func(*actor.ActorSystem) *slog.Logger { return quiet }
 	system := actor.NewActorSystem(actor.WithLoggerFactory(newLogger))
@@ -61,6 +61,14 @@ func startServer(t *testing.T, journal sequencer.Journal, config server.Config) 
 	return s
 }
 
+// A member is the server's view of a journal.
+type member interface {
+	Member() string
+	Leader() string
+}
+
+func (s *consoleServer) member() member { return opaque.Open(s.journal).(member) }
+
 func (s *consoleServer) stop() {
 	_ = s.server.Close()
 	_ = s.engine.Stop(context.Background())
@@ -71,7 +79,7 @@ func (s *consoleServer) stop() {
 
 func (s *consoleServer) send(req *pb.Request) *pb.Response {
 	s.t.Helper()
-	resp, err := s.engine.RoundTrip(s.t.Context(), req)
+	resp, err := opaque.Open(s.engine).RoundTrip(s.t.Context(), req)
 	must(s.t, err)
 	if err := resp.GetError(); err != nil {
 		s.t.Fatal(err)
@@ -121,21 +129,18 @@ func reservePorts() (addresses map[string]string, reserved []net.Listener) {
 // startCluster starts three members, and returns them with the leader first.
 func startCluster(t *testing.T) (members []*consoleServer) {
 	addresses, reserved := reservePorts()
-	var journals []*durable.Journal
 	for i, l := range reserved {
 		l.Close()
 		cluster := &durable.Cluster{Members: addresses, Timeout: 2 * time.Second}
 		journal, err := durable.Open(t.TempDir(), durable.Options{Member: fmt.Sprint("locks-", i+1), Cluster: cluster})
 		must(t, err)
-		journals = append(journals, journal)
 		members = append(members, startServer(t, journal, server.Config{Journal: journal}))
 	}
 
 	start := time.Now()
 	for time.Since(start) < waitTimeout {
-		for i := range members {
-			leader := journals[i].Leader()
-			if leader == journals[i].Member() {
+		for i, s := range members {
+			if s.member().Leader() == s.member().Member() {
 				members[0], members[i] = members[i], members[0]
 				return members
 			}

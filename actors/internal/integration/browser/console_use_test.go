@@ -319,7 +319,7 @@ func TestConsoleLeaderChange(t *testing.T) {
 	leader.start("waiter", "L")
 	p := openConsole(t, follower.url, "")
 	member := func(s *consoleServer) string {
-		return fmt.Sprintf(".members [data-key=%s]", s.journal.Member())
+		return fmt.Sprintf(".members [data-key=%s]", s.member().Member())
 	}
 	p.awaitText(member(leader), "Leader")
 	p.awaitText("header", "Healthy")

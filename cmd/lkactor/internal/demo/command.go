@@ -10,6 +10,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/server"
+	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 )
 
@@ -57,7 +58,7 @@ func runDemo(cmd *cobra.Command) error {
 	defer c.Close()
 
 	fmt.Fprintf(out, "The console is at http://%s\n", address)
-	fleet := New(c, engine, out)
+	fleet := New(c, unsupported.Transport(engine), out)
 	if err := fleet.Play(ctx); err != nil || !cli.IsTerminal(out) {
 		return cli.ServiceError(err)
 	}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors"
-	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 )
 
@@ -21,11 +21,11 @@ func TestIdleJobsLeaveTheFrozenJobsLockAlone(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer engine.Stop(context.Background())
-		c := client.New(engine)
+		c := engine.Client()
 		defer c.Close()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		New(c, engine, io.Discard).Idle(ctx)
+		New(c, unsupported.Transport(engine), io.Discard).Idle(ctx)
 		if lock, err := c.GetLock(t.Context(), frozenLock); err != nil || lock.LastToken != 0 {
 			t.Errorf("got %v and error %v, want a lock that was never granted", lock, err)
 		}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -57,7 +58,7 @@ func parseFlags(args ...string) (*lockFlags, error) {
 
 type harness struct {
 	t      *testing.T
-	engine *actors.Engine
+	engine client.Transport
 	client *client.Client
 	start  time.Time
 }
@@ -73,8 +74,8 @@ func inBubble(t *testing.T, test func(*testing.T, *harness)) {
 			check(t, engine.Stop(context.Background()))
 			system.Shutdown()
 		})
-		h := &harness{t: t, engine: engine, start: time.Now()}
-		h.client = h.connect(engine.RoundTrip)
+		h := &harness{t: t, engine: unsupported.Transport(engine), start: time.Now()}
+		h.client = h.connect(h.engine.RoundTrip)
 		test(t, h)
 	})
 }

@@ -28,7 +28,7 @@ import (
 
 // An outage is a transport that fails all requests for a period.
 type outage struct {
-	engine     *actors.Engine
+	engine     client.Transport
 	start, end time.Time
 	silent     bool // requests are lost instead of refused
 }
@@ -55,11 +55,12 @@ func TestJobToleratesOutage(t *testing.T) {
 		}
 		defer func() { _ = engine.Stop(t.Context()) }()
 
+		direct := unsupported.Transport(engine)
 		var jobs sync.WaitGroup
 		test := func(ttl, start, length time.Duration, silent, want bool) {
 			name := fmt.Sprintf("TTL %v, outage of %v after %v, silent %t", ttl, length, start, silent)
 			begins := time.Now().Add(start)
-			c := client.New(outage{engine: engine, start: begins, end: begins.Add(length), silent: silent})
+			c := client.New(outage{engine: direct, start: begins, end: begins.Add(length), silent: silent})
 			jobs.Go(func() {
 				defer c.Close()
 				if got, err := jobSurvives(t.Context(), c, name, ttl); got != want || err != nil {
