@@ -184,7 +184,7 @@ func TestLogBlamesAnOutageForAnExpiry(t *testing.T) {
 		dir := t.TempDir()
 		var log strings.Builder
 		run := func(f func(*actors.Engine)) {
-			journal := must(durable.Open(dir, durable.Options{}))
+			journal := must(durable.Open(dir, durable.Config{}))
 			defer journal.Close()
 			config := actors.Config{Journal: journal, Logger: slog.New(slog.NewTextHandler(&log, nil))}
 			engine := must(actors.Start(newSystem(), config))

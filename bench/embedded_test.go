@@ -44,7 +44,7 @@ func (s setup) contended() bool { return s.sessions > s.locks }
 func (s setup) start(tb testing.TB, system *actor.ActorSystem) *client.Client {
 	var config actors.Config
 	if s.journal {
-		config.Journal = openJournal(tb, durable.Options{})
+		config.Journal = openJournal(tb, durable.Config{})
 	}
 	return readyClient(tb, startEngine(tb, system, config))
 }

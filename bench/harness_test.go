@@ -38,8 +38,8 @@ func startEngine(tb testing.TB, system *actor.ActorSystem, config actors.Config)
 }
 
 // openJournal returns a journal in a new directory. It is closed when the test ends.
-func openJournal(tb testing.TB, options durable.Options) *durable.Journal {
-	journal, err := durable.Open(tb.TempDir(), options)
+func openJournal(tb testing.TB, config durable.Config) *durable.Journal {
+	journal, err := durable.Open(tb.TempDir(), config)
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -91,7 +91,7 @@ func startCluster(tb testing.TB) *service {
 	members := freeAddresses(tb, "a", "b", "c")
 	var engines []*actors.Engine
 	for name := range members {
-		journal := openJournal(tb, durable.Options{Member: name, Cluster: &durable.Cluster{Members: members}})
+		journal := openJournal(tb, durable.Config{Member: name, Cluster: &durable.Cluster{Members: members}})
 		engines = append(engines, startEngine(tb, s.system, actors.Config{Journal: journal}))
 	}
 	for _, engine := range engines {

@@ -125,7 +125,7 @@ func (m *testMember) stallBackup() (abort func()) {
 func TestBackupsRunOneAtATime(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m := start(t, tempDir(t), Options{})
+		m := start(t, tempDir(t), Config{})
 		m.acquire("L")
 		abort := m.stallBackup()
 		m.acquire("M")
@@ -140,7 +140,7 @@ func TestBackupsRunOneAtATime(t *testing.T) {
 func TestForwardedBackupEndsSoonAfterItsLeadersTerm(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
+		c := newCluster(t, Config{})
 		a := c.lead("a")
 		abort := a.stallBackup()
 		defer abort()
@@ -160,7 +160,7 @@ func TestForwardedBackupEndsSoonAfterItsLeadersTerm(t *testing.T) {
 func TestForwardedBackupFailsWithItsLeader(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
+		c := newCluster(t, Config{})
 		a := c.lead("a")
 		abort := a.stallBackup()
 		failure := make(chan error)
@@ -176,7 +176,7 @@ func TestForwardedBackupFailsWithItsLeader(t *testing.T) {
 func TestForwardedBackupFailsIfItsLeaderFailsMidway(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
+		c := newCluster(t, Config{})
 		a := c.lead("a")
 		// The backup exceeds HTTP/2's window of 4 MiB, so the leader waits for the reader.
 		token := a.acquire("L").Lease.Token
@@ -214,7 +214,7 @@ func (m *testMember) failBeforePortCloses() {
 func TestForwardedActionIsNotLoggedOnlyIfItWasNotSent(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
+		c := newCluster(t, Config{})
 		a := c.lead("a")
 		c.converge()
 		c.firewall(func(from, to string) bool { return from == address("b") && to == address("a") })
@@ -229,7 +229,7 @@ func TestForwardedActionIsNotLoggedOnlyIfItWasNotSent(t *testing.T) {
 func TestAddMemberChecksTheMember(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
+		c := newCluster(t, Config{})
 		a := c.lead("a")
 		wantError(t, a.AddMember(t.Context(), "d", "192.0.2.1:1"), "beyond loopback")
 		outdated := member.Member{ID: 4, Name: "d", Address: address("d")}
@@ -264,7 +264,7 @@ func (n voterCounter) SetPeers(others []member.Member) {
 func TestReplacementNeverEnlargesTheQuorum(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
+		c := newCluster(t, Config{})
 		c.lead("a")
 		c.members["b"].stop()
 		c.intercept = func(_ string, network node.Network) node.Network { return voterCounter{network, t} }
@@ -281,13 +281,13 @@ func TestReplacementNeverEnlargesTheQuorum(t *testing.T) {
 func TestChangeReturnsOnceASlowFollowerHasAppliedIt(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
+		c := newCluster(t, Config{})
 		a := c.lead("a")
 		c.members["c"].stop()
 		c.options = slowDisk(50 * time.Millisecond)
 		slow := c.start("c")
 		eventually(t, "the slow member", slow.isReady)
-		c.options = Options{}
+		c.options = Config{}
 		c.addresses["d"] = address("d")
 		c.start("d")
 
@@ -301,7 +301,7 @@ func TestChangeReturnsOnceASlowFollowerHasAppliedIt(t *testing.T) {
 func TestLearnerDoesNotCount(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
+		c := newCluster(t, Config{})
 		a := c.lead("a")
 		c.addresses["d"] = address("d")
 		d := c.start("d")

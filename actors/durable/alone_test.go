@@ -27,12 +27,12 @@ func copyDir(t *testing.T, dir string) (rollBack func()) {
 
 // restoreInto creates the directory of member a from a backup in which the lock L is held.
 func restoreInto(t *testing.T, dir string) {
-	m := start(t, tempDir(t), Options{})
+	m := start(t, tempDir(t), Config{})
 	m.acquire("L")
 	var backup bytes.Buffer
 	must(t, m.Backup(t.Context(), &backup))
 	m.stop()
-	_, err := Restore(dir, &backup, 1000, Options{})
+	_, err := Restore(dir, &backup, 1000, Config{})
 	must(t, err)
 }
 
@@ -40,7 +40,7 @@ func TestOneMemberClusterGrowsWithFullList(t *testing.T) {
 	t.Parallel()
 	cases := map[string]func(*testing.T, *cluster){
 		"single server": func(t *testing.T, c *cluster) {
-			m := start(t, filepath.Join(c.dir, "a"), Options{})
+			m := start(t, filepath.Join(c.dir, "a"), Config{})
 			m.acquire("L")
 			m.stop()
 		},
@@ -84,7 +84,7 @@ func TestOneMemberClusterGrowsWithFullList(t *testing.T) {
 func TestRemovedMembersDoNotBlockTheLastOne(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
+		c := newCluster(t, Config{})
 		must(t, c.lead("b").RemoveMember(t.Context(), "c"))
 		must(t, c.members["b"].TransferLeader(t.Context(), "a"))
 		must(t, c.leader().RemoveMember(t.Context(), "b"))
@@ -96,7 +96,7 @@ func TestRemovedMembersDoNotBlockTheLastOne(t *testing.T) {
 func TestOneMemberClusterWaitsBesideAnother(t *testing.T) {
 	t.Parallel()
 	runBubble(t, "the old cluster is running", func(t *testing.T) {
-		c := newCluster(t, Options{})
+		c := newCluster(t, Config{})
 		c.converge()
 		c.members["a"].stop()
 		must(t, os.RemoveAll(c.members["a"].dir))
@@ -136,7 +136,7 @@ func TestWaitingDirectoryCannotFoundCluster(t *testing.T) {
 		a := c.start("a")
 		a.stop()
 		alone := &Cluster{Members: map[string]string{"a": address("a")}, network: host{c.network, address("a")}}
-		_, err := tryStart(t, a.dir, Options{Cluster: alone}, actors.Config{})
+		_, err := tryStart(t, a.dir, Config{Cluster: alone}, actors.Config{})
 		wantError(t, err, a.dir, "lists only this member")
 	})
 }

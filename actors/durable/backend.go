@@ -29,7 +29,7 @@ func (j backend) Start(replica *sequencer.Replica) error {
 		return errors.New("durable: this journal is closed, or another engine has used it; open the directory again")
 	}
 	j.contents = nil
-	p, err := newParts(j.options, j.store, contents, replica)
+	p, err := newParts(j.config, j.store, contents, replica)
 	if err != nil {
 		return err
 	}
@@ -66,7 +66,7 @@ func (j backend) Stop() {
 }
 
 // Member returns this member's name.
-func (j backend) Member() string { return j.options.Member }
+func (j backend) Member() string { return j.config.Member }
 
 // ClusterID returns the ID that the members of one cluster share, or "" if this member has not
 // joined a cluster. A single server has one too, and a restore creates a new one.

@@ -25,14 +25,14 @@ func (m *testMember) backUp() []byte {
 }
 
 func restore(dir string, backup []byte, floor lease.Token) error {
-	_, err := Restore(dir, bytes.NewReader(backup), floor, Options{})
+	_, err := Restore(dir, bytes.NewReader(backup), floor, Config{})
 	return err
 }
 
 func TestE4_RestoreRaisesTokens(t *testing.T) {
 	t.Parallel()
 	const floor = 1000
-	old := start(t, tempDir(t), Options{})
+	old := start(t, tempDir(t), Config{})
 	holder := old.openSession()
 	old.do(acquireRequest(holder, 1, "L"))
 	backup := old.backUp()
@@ -40,7 +40,7 @@ func TestE4_RestoreRaisesTokens(t *testing.T) {
 	dir := filepath.Join(tempDir(t), "restored")
 	must(t, restore(dir, backup, floor))
 	wantError(t, restore(dir, backup, floor), "not empty")
-	m := start(t, dir, Options{})
+	m := start(t, dir, Config{})
 	equal(t, "token of a new lock", m.acquire("new").Lease.Token, floor+1)
 	equal(t, "same cluster ID", m.ClusterID() == old.ClusterID(), false)
 	write := m.try(&pb.WriteRequest{Lock: "L", Key: "k", Value: "v", Token: 1})
@@ -54,7 +54,7 @@ func TestE4_RestoreRaisesTokens(t *testing.T) {
 func TestE4_RestoreEndsLeasesAndRequests(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		old := start(t, tempDir(t), Options{})
+		old := start(t, tempDir(t), Config{})
 		var sessions []string
 		// Withdrawing only the writer would let the second reader join the first.
 		for _, mode := range []pb.Mode{pb.Mode_MODE_SHARED, pb.Mode_MODE_EXCLUSIVE, pb.Mode_MODE_SHARED} {
@@ -66,7 +66,7 @@ func TestE4_RestoreEndsLeasesAndRequests(t *testing.T) {
 		dir := tempDir(t)
 		must(t, restore(dir, old.backUp(), 1000))
 
-		m := start(t, dir, Options{})
+		m := start(t, dir, Config{})
 		for _, waiter := range sessions[1:] {
 			status := m.do(&pb.KeepAliveRequest{SessionId: waiter}).GetKeepAlive().LastStatus
 			equal(t, "status of a restored request", status, pb.AcquireStatus_ACQUIRE_STATUS_CANCELED)
@@ -88,7 +88,7 @@ func TestE4_RestoreTakesTheFloorFromTheClock(t *testing.T) {
 	backUpAbove := func(floor lease.Token) (backup []byte) {
 		synctest.Test(t, func(t *testing.T) {
 			time.Sleep(time.Until(taken))
-			m, err := tryStart(t, tempDir(t), Options{}, actors.Config{TokenFloor: floor})
+			m, err := tryStart(t, tempDir(t), Config{}, actors.Config{TokenFloor: floor})
 			must(t, err)
 			m.acquire("L")
 			time.Sleep(time.Minute)
@@ -111,11 +111,11 @@ func TestE4_RestoreTakesTheFloorFromTheClock(t *testing.T) {
 		equal(t, "files created", countEntries(t, dir), 0)
 
 		now := time.Now().UnixMicro()
-		restored, err := Restore(dir, bytes.NewReader(backup), actors.AutoTokenFloor, Options{})
+		restored, err := Restore(dir, bytes.NewReader(backup), actors.AutoTokenFloor, Config{})
 		must(t, err)
 		equal(t, "time of the backup", restored.BackupTime.Sub(taken).Truncate(time.Minute), time.Minute)
 		time.Sleep(time.Hour)
-		m, err := tryStart(t, dir, Options{}, actors.Config{TokenFloor: actors.AutoTokenFloor})
+		m, err := tryStart(t, dir, Config{}, actors.Config{TokenFloor: actors.AutoTokenFloor})
 		must(t, err)
 		equal(t, "token", m.acquire("new").Lease.Token, now+1)
 	})
@@ -126,14 +126,14 @@ func TestE4_AutoFloorNeedsTheClockOnlyForNewState(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // its clock starts in 2000
 		auto := actors.Config{TokenFloor: actors.AutoTokenFloor}
 		dir := tempDir(t)
-		m, err := tryStart(t, dir, Options{}, auto)
+		m, err := tryStart(t, dir, Config{}, auto)
 		must(t, err)
 		wantError(t, m.awaitFailure(), "the clock says 2000")
 
-		m = start(t, dir, Options{})
+		m = start(t, dir, Config{})
 		m.acquire("L")
 		m.stop()
-		m, err = tryStart(t, dir, Options{}, auto)
+		m, err = tryStart(t, dir, Config{}, auto)
 		must(t, err)
 		equal(t, "token", m.acquire("new").Lease.Token, 1)
 	})
@@ -141,7 +141,7 @@ func TestE4_AutoFloorNeedsTheClockOnlyForNewState(t *testing.T) {
 
 func TestA4_RestoreInvalidatesEarlierRevisions(t *testing.T) {
 	t.Parallel()
-	m := start(t, tempDir(t), Options{})
+	m := start(t, tempDir(t), Config{})
 	m.acquire("L")
 	var backup bytes.Buffer
 	must(t, m.Backup(t.Context(), &backup))
@@ -149,7 +149,7 @@ func TestA4_RestoreInvalidatesEarlierRevisions(t *testing.T) {
 		revision := m.do(&pb.ListEventsRequest{}).GetListEvents().Revision
 		dir := filepath.Join(tempDir(t), "restored")
 		must(t, restore(dir, backup.Bytes(), 1000))
-		m = start(t, dir, Options{})
+		m = start(t, dir, Config{})
 		m.acquire("M")
 		resp := m.try(&pb.ListEventsRequest{AfterRevision: &revision})
 		equal(t, "reason", resp.GetError().GetReason(), pb.Reason_REASON_REVISION_OUT_OF_RANGE)
@@ -168,7 +168,7 @@ func backupInFormat(t *testing.T, format uint32) []byte {
 
 func TestRestoreRefusesBadInput(t *testing.T) {
 	t.Parallel()
-	m := start(t, tempDir(t), Options{})
+	m := start(t, tempDir(t), Config{})
 	m.acquire("L")
 	var buf bytes.Buffer
 	must(t, m.Backup(t.Context(), &buf))
@@ -200,13 +200,13 @@ func restoreFromDir(t *testing.T, dir string, skip ...Skip) *testMember {
 	must(t, BackupDir(t.Context(), dir, skip, &backup))
 	restored := tempDir(t)
 	must(t, restore(restored, backup.Bytes(), 1000))
-	return start(t, restored, Options{})
+	return start(t, restored, Config{})
 }
 
 func TestBackupDirAfterQuorumLoss(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
+		c := newCluster(t, Config{})
 		leader := c.leader()
 		survivor := c.next(leader)
 		leader.acquire("L")
@@ -244,16 +244,16 @@ func TestBackupDirRefusesAMemberWithoutState(t *testing.T) {
 
 func TestRestoredDirectoryBelongsToTheNamedMember(t *testing.T) {
 	t.Parallel()
-	old := start(t, tempDir(t), Options{})
+	old := start(t, tempDir(t), Config{})
 	old.acquire("L")
 	backup := old.backUp()
 	clusters := map[string]bool{old.ClusterID(): true}
 	for range 2 {
 		dir := tempDir(t)
-		restored, err := Restore(dir, bytes.NewReader(backup), 1000, Options{Member: "b"})
+		restored, err := Restore(dir, bytes.NewReader(backup), 1000, Config{Member: "b"})
 		must(t, err)
 		equal(t, "floor", restored.TokenFloor, 1000)
-		m := start(t, dir, Options{Member: "b"})
+		m := start(t, dir, Config{Member: "b"})
 		m.openSession()
 		clusters[m.ClusterID()] = true
 	}

@@ -33,7 +33,7 @@ func (m *testMember) holdLocks(n int) {
 }
 
 // startInline starts a single server without lock actors or automatic snapshots.
-func startInline(b *testing.B, dir string, o Options) *testMember {
+func startInline(b *testing.B, dir string, o Config) *testMember {
 	o.snapshotBytes = math.MaxInt
 	m, err := tryStart(b, dir, o, actors.Config{Inline: true})
 	must(b, err)
@@ -64,7 +64,7 @@ func milliseconds(d time.Duration) float64 { return d.Seconds() * 1000 }
 func BenchmarkSnapshot(b *testing.B) {
 	for _, locks := range []int{100_000, 1_000_000} {
 		b.Run(fmt.Sprint("locks=", locks), func(b *testing.B) {
-			m := startInline(b, b.TempDir(), Options{})
+			m := startInline(b, b.TempDir(), Config{})
 			m.holdLocks(locks)
 			var slowest time.Duration
 			for b.Loop() {
@@ -83,18 +83,18 @@ func BenchmarkSnapshot(b *testing.B) {
 func BenchmarkStart(b *testing.B) {
 	for _, locks := range []int{100, 100_000, 1_000_000} {
 		b.Run(fmt.Sprint("locks=", locks), func(b *testing.B) {
-			m := startInline(b, b.TempDir(), Options{})
+			m := startInline(b, b.TempDir(), Config{})
 			m.holdLocks(locks)
 			must(b, m.snapshot(b.Context()))
 			m.stop()
 			for b.Loop() {
-				m = startInline(b, m.dir, Options{})
+				m = startInline(b, m.dir, Config{})
 				m.openSession()
 				b.StopTimer()
 				m.stop()
 				b.StartTimer()
 			}
-			m = startInline(b, m.dir, Options{History: true})
+			m = startInline(b, m.dir, Config{History: true})
 			slowest := m.maxLatency(func() { m.parts.history.Sync() })
 			b.ReportMetric(milliseconds(slowest), "history-slowest-ms")
 		})

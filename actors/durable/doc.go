@@ -2,13 +2,7 @@
 // its state survives a crash. Pass the [Journal] that [Open] returns as actors.Config.Journal. See
 // docs/reference/durability.md for the guarantees, and docs/guides/backup.md for recovery.
 //
-// A single server is a Raft cluster of one, so there is only one path through the package. The
-// Journal only connects its internal packages, each of which owns its own state:
-//
-//	           ┌─ Append ──▶ node ──▶ apply ──▶ sequencer, history
-//	           │              │ └───▶ store     (the directory)
-//	sequencer ─┤              ▼
-//	           └─ Forward ─▶ forward, peer ───▶ other members
-//
-// Package join decides when node may start, and package admin serves operators.
+// A single server is a cluster of one. It can grow by [Journal.AddMember] once it has been
+// restarted with [Config.Cluster]. [Verify], [BackupDir] and [Restore] work on the directory of a
+// member that is not running.
 package durable

@@ -31,7 +31,7 @@ func Example() {
 }
 
 func run(ctx context.Context, dir string) error {
-	journal, err := durable.Open(dir, durable.Options{})
+	journal, err := durable.Open(dir, durable.Config{})
 	if err != nil {
 		return err
 	}

@@ -23,8 +23,8 @@ type brake struct {
 
 func (b *brake) slow(delay time.Duration) { b.delay.Store(int64(delay)) }
 
-func (b *brake) options(t *testing.T) Options {
-	return Options{History: true, disk: func(write func() error) error {
+func (b *brake) options(t *testing.T) Config {
+	return Config{History: true, disk: func(write func() error) error {
 		for b.stalled.Load() && t.Context().Err() == nil {
 			time.Sleep(10 * time.Millisecond)
 		}
@@ -423,7 +423,7 @@ func TestJobsBarelyNoticeATransfer(t *testing.T) {
 func TestLeadershipCanBeMovedFromBehindAFirewall(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
+		c := newCluster(t, Config{})
 		c.lead("a")
 		c.network.dropDials(func(_, to string) bool { return to == address("a") })
 		must(t, c.members["b"].TransferLeader(t.Context(), "c"))

@@ -28,21 +28,21 @@ func TestP1_FullDisk(t *testing.T) {
 	t.Parallel()
 	dir := tempDir(t)
 	enlarge := mountSmallDisk(t, dir)
-	m := start(t, dir, Options{})
+	m := start(t, dir, Config{})
 	session := m.openSession()
 	acknowledged := m.acquireUntilFailure(session)
 	wantError(t, m.awaitFailure(), syscall.ENOSPC.Error())
 
 	enlarge()
-	start(t, dir, Options{}).wantLeases(session, acknowledged)
+	start(t, dir, Config{}).wantLeases(session, acknowledged)
 }
 
 func TestFullHistoryDiskDoesNotStopTheEngine(t *testing.T) {
 	t.Parallel()
 	dir := tempDir(t)
-	start(t, dir, Options{}).stop()
+	start(t, dir, Config{}).stop()
 	enlarge := mountSmallDisk(t, filepath.Join(dir, historyDir))
-	m := start(t, dir, Options{History: true})
+	m := start(t, dir, Config{History: true})
 	for m.DroppedHistory() < 10 {
 		m.openSession()
 	}
@@ -50,7 +50,7 @@ func TestFullHistoryDiskDoesNotStopTheEngine(t *testing.T) {
 
 	// The Raft log still has the dropped commands, so a restart fills the gap.
 	enlarge()
-	m = start(t, dir, Options{History: true})
+	m = start(t, dir, Config{History: true})
 	m.openSession()
 	m.stopAndCheckHistory(0)
 }
@@ -58,7 +58,7 @@ func TestFullHistoryDiskDoesNotStopTheEngine(t *testing.T) {
 func TestStalledHistoryDoesNotPreventAStart(t *testing.T) {
 	t.Parallel()
 	dir := tempDir(t)
-	m := start(t, dir, Options{History: true})
+	m := start(t, dir, Config{History: true})
 	m.openSession()
 	m.stop()
 
@@ -66,7 +66,7 @@ func TestStalledHistoryDoesNotPreventAStart(t *testing.T) {
 	checkpoint := filepath.Join(dir, historyDir, "synced.json")
 	must(t, os.Remove(checkpoint))
 	must(t, syscall.Mkfifo(checkpoint, 0o600))
-	m = start(t, dir, Options{History: true})
+	m = start(t, dir, Config{History: true})
 	m.openSession()
 	equal(t, "commands were dropped", m.DroppedHistory() > 0, true)
 

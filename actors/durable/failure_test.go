@@ -33,7 +33,7 @@ func TestPanicStopsEngineAndNamesEntry(t *testing.T) {
 	t.Parallel()
 	for _, recovery := range []string{"fix", "skip"} {
 		runBubble(t, recovery, func(t *testing.T) {
-			m := start(t, tempDir(t), Options{})
+			m := start(t, tempDir(t), Config{})
 			// Reply runs while the entry is being applied, so a panic in it makes the entry fail.
 			call := &sequencer.Call{
 				Request: request(acquireRequest(m.openSession(), 1, "L")),
@@ -45,7 +45,7 @@ func TestPanicStopsEngineAndNamesEntry(t *testing.T) {
 			err := m.awaitFailure()
 			wantError(t, err, "panic: bug")
 
-			options := Options{}
+			options := Config{}
 			want := queued
 			if recovery == "skip" {
 				options.Skip = []Skip{failedEntry(t, err)}
@@ -60,11 +60,11 @@ func TestPanicStopsEngineAndNamesEntry(t *testing.T) {
 func TestPoisonedEntryFailsEveryStartUntilSkipped(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m := start(t, tempDir(t), Options{History: true})
+		m := start(t, tempDir(t), Config{History: true})
 		m.acquire("L")
 		wantError(t, m.appendCommand(m.term(), &pb.Command{}))
 		entry := failedEntry(t, m.awaitFailure())
-		restarted := start(t, m.dir, Options{})
+		restarted := start(t, m.dir, Config{})
 		equal(t, "entry", failedEntry(t, restarted.awaitFailure()), entry)
 		verifyErr := verify(m.dir)
 		equal(t, "entry that Verify names", failedEntry(t, verifyErr), entry)
@@ -72,15 +72,15 @@ func TestPoisonedEntryFailsEveryStartUntilSkipped(t *testing.T) {
 		restored := restoreFromDir(t, m.dir, entry)
 		equal(t, "holders in a backup", restored.lock("L").HolderCount, 1)
 		wrong := Skip{entry.Index, entry.Checksum + 1}
-		restarted = start(t, m.dir, Options{Skip: []Skip{wrong}})
+		restarted = start(t, m.dir, Config{Skip: []Skip{wrong}})
 		wantError(t, restarted.awaitFailure(), "does not match")
 
-		m = start(t, m.dir, Options{History: true, Skip: []Skip{entry}})
+		m = start(t, m.dir, Config{History: true, Skip: []Skip{entry}})
 		equal(t, "position", m.acquire("L").Position, 1)
 		must(t, m.snapshot(t.Context()))
 		m.stop()
 
-		m = start(t, m.dir, Options{History: true}) // the snapshot remembers the entry
+		m = start(t, m.dir, Config{History: true}) // the snapshot remembers the entry
 		equal(t, "position", m.acquire("L").Position, 2)
 		m.stopAndCheckHistory(0)
 
@@ -98,13 +98,13 @@ func TestPoisonedEntryFailsEveryStartUntilSkipped(t *testing.T) {
 func TestMembersMustSkipTheSameEntries(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
+		c := newCluster(t, Config{})
 		c.converge()
 		follower := c.next(c.leader())
 		follower.stop()
 		c.options.Skip = []Skip{{Index: 1000}}
 		follower = c.start(follower.Member())
-		wantError(t, follower.awaitFailure(), "the same Options.Skip on all members")
+		wantError(t, follower.awaitFailure(), "the same Config.Skip on all members")
 	})
 }
 
@@ -132,8 +132,8 @@ func (m *testMember) wantLeases(session string, acknowledged uint32) {
 
 // failingDisk returns options for a member whose syncs fail from the given one onward. It counts
 // them in writes.
-func failingDisk(writes *atomic.Int64, failAt int64) Options {
-	return Options{disk: func(write func() error) error {
+func failingDisk(writes *atomic.Int64, failAt int64) Config {
+	return Config{disk: func(write func() error) error {
 		if writes.Add(1) >= failAt {
 			return syscall.EIO
 		}
@@ -152,7 +152,7 @@ func TestP1_FailedWriteIsFatal(t *testing.T) {
 			wantError(t, m.try(openRequest()).GetError(), syscall.EIO.Error())
 			equal(t, "the failure is EIO", errors.Is(m.awaitFailure(), syscall.EIO), true)
 			equal(t, "writes attempted", writes.Load(), failAt)
-			start(t, m.dir, Options{}).wantLeases(session, acknowledged)
+			start(t, m.dir, Config{}).wantLeases(session, acknowledged)
 		})
 	}
 }
@@ -179,7 +179,7 @@ func corrupt(t *testing.T, path, text string) {
 
 func TestCorruptEntryIsNotApplied(t *testing.T) {
 	t.Parallel()
-	m := start(t, tempDir(t), Options{})
+	m := start(t, tempDir(t), Config{})
 	m.acquire("exports/daily")
 	m.acquire("L")
 	m.stop()
@@ -187,13 +187,13 @@ func TestCorruptEntryIsNotApplied(t *testing.T) {
 	verifyErr := verify(m.dir)
 	equal(t, "Verify reports corruption", errors.Is(verifyErr, ErrCorrupt), true)
 	wantError(t, BackupDir(t.Context(), m.dir, nil, io.Discard), "replace this member")
-	_, err := tryStart(t, m.dir, Options{}, actors.Config{})
+	_, err := tryStart(t, m.dir, Config{}, actors.Config{})
 	wantError(t, err, "replace this member")
 }
 
 func TestCorruptSnapshotFallsBackToPrevious(t *testing.T) {
 	t.Parallel()
-	m := start(t, tempDir(t), Options{})
+	m := start(t, tempDir(t), Config{})
 	for range 3 {
 		m.acquire("exports/daily")
 		must(t, m.snapshot(t.Context()))
@@ -209,17 +209,17 @@ func TestCorruptSnapshotFallsBackToPrevious(t *testing.T) {
 	restored := restoreFromDir(t, m.dir)
 	sessions := restored.do(&pb.ListSessionsRequest{}).GetListSessions().Sessions
 	equal(t, "sessions in a backup", len(sessions), 4)
-	m = start(t, m.dir, Options{})
+	m = start(t, m.dir, Config{})
 	equal(t, "waiters", m.lock("exports/daily").WaiterCount, 3)
 	m.stop()
 
 	corrupt(t, snapshots[0], "exports/daily")
-	_, err := tryStart(t, m.dir, Options{}, actors.Config{})
+	_, err := tryStart(t, m.dir, Config{}, actors.Config{})
 	wantError(t, err, "snapshot")
 
 	// The next snapshot displaces the corrupt one.
 	corrupt(t, snapshots[0], "dxports/daily")
-	m = start(t, m.dir, Options{})
+	m = start(t, m.dir, Config{})
 	m.acquire("L")
 	must(t, m.snapshot(t.Context()))
 	m.stop()
@@ -239,7 +239,7 @@ func TestWriteFailureDuringStartup(t *testing.T) {
 				err = m.awaitFailure()
 			}
 			wantError(t, err, store.LogDir, syscall.EIO.Error())
-			equal(t, "token after a restart", start(t, dir, Options{}).acquire("L").Lease.Token, 1)
+			equal(t, "token after a restart", start(t, dir, Config{}).acquire("L").Lease.Token, 1)
 		})
 	}
 }
@@ -250,7 +250,7 @@ func TestMissingSnapshotsFailStart(t *testing.T) {
 	origins := map[string]func(*testing.T, string){
 		"restored": restoreInto,
 		"compacted": func(t *testing.T, dir string) {
-			m := start(t, dir, Options{})
+			m := start(t, dir, Config{})
 			for range 2 {
 				m.acquire("L")
 				must(t, m.snapshot(t.Context()))
@@ -271,7 +271,7 @@ func TestMissingSnapshotsFailStart(t *testing.T) {
 					must(t, lose(path))
 				}
 				wantError(t, verify(dir), store.SnapshotDir, ErrCorrupt.Error())
-				_, err := tryStart(t, dir, Options{}, actors.Config{})
+				_, err := tryStart(t, dir, Config{}, actors.Config{})
 				wantError(t, err, store.SnapshotDir, ErrCorrupt.Error(), "restore a backup")
 			})
 		}
@@ -282,7 +282,7 @@ func TestMissingSnapshotsFailStart(t *testing.T) {
 func TestLeaderStopsIfItsSnapshotIsCorrupt(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
+		c := newCluster(t, Config{})
 		leader := c.lead("a")
 		c.members["b"].stop()
 		for range 2 {
@@ -303,7 +303,7 @@ func TestFailedSnapshotIsFatal(t *testing.T) {
 	t.Parallel()
 	for _, origin := range []string{"writing a snapshot", "storing the leader's snapshot"} {
 		runBubble(t, origin, func(t *testing.T) {
-			c := newCluster(t, Options{})
+			c := newCluster(t, Config{})
 			leader := c.lead("a")
 			b := c.members["b"]
 			c.isolate(b, true)

@@ -159,7 +159,7 @@ type submitter interface {
 	Overloaded() bool
 }
 
-func tryStart(t testing.TB, dir string, o Options, config actors.Config) (*testMember, error) {
+func tryStart(t testing.TB, dir string, o Config, config actors.Config) (*testMember, error) {
 	j, err := Open(dir, o)
 	if err != nil {
 		return nil, err
@@ -190,7 +190,7 @@ func startEngine(t testing.TB, j *Journal, config actors.Config) (*testMember, e
 	return m, nil
 }
 
-func start(t testing.TB, dir string, o Options) *testMember {
+func start(t testing.TB, dir string, o Config) *testMember {
 	t.Helper()
 	m, err := tryStart(t, dir, o, actors.Config{})
 	must(t, err)
@@ -308,7 +308,7 @@ type cluster struct {
 	dir       string
 	network   *fakeNetwork
 	addresses map[string]string
-	options   Options // for members that start from now on
+	options   Config // for members that start from now on
 	timeout   time.Duration
 	logger    *slog.Logger
 	floor     lease.Token
@@ -335,7 +335,7 @@ func newStoppedCluster(t testing.TB, names ...string) *cluster {
 }
 
 // newCluster starts the members a, b and c.
-func newCluster(t testing.TB, o Options) *cluster {
+func newCluster(t testing.TB, o Config) *cluster {
 	c := newStoppedCluster(t, "a", "b", "c")
 	c.options = o
 	c.startAll()
@@ -376,7 +376,7 @@ func (c *cluster) start(name string) *testMember {
 
 // startAlone creates a single server's directory, and restarts it as a member.
 func (c *cluster) startAlone(name string) *testMember {
-	start(c.t, filepath.Join(c.dir, name), Options{Member: name}).stop()
+	start(c.t, filepath.Join(c.dir, name), Config{Member: name}).stop()
 	return c.start(name)
 }
 
@@ -496,8 +496,8 @@ func (c *cluster) lead(name string) *testMember {
 }
 
 // slowDisk returns options for a member whose syncs take some time.
-func slowDisk(delay time.Duration) Options {
-	return Options{disk: func(write func() error) error {
+func slowDisk(delay time.Duration) Config {
+	return Config{disk: func(write func() error) error {
 		time.Sleep(delay)
 		return write()
 	}}

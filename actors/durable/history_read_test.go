@@ -80,7 +80,7 @@ func (c *cluster) skipOnB(during func()) {
 // newClusterWithGap returns a cluster that has granted "before", "during" and "after". Member b has
 // no history of the second.
 func newClusterWithGap(t *testing.T) (_ *cluster, a, b, c *testMember) {
-	all := newCluster(t, Options{History: true})
+	all := newCluster(t, Config{History: true})
 	a = all.lead("a")
 	token := a.acquire("before").Lease.Token
 	a.do(&pb.WriteRequest{Lock: "before", Key: "k", Value: "SECRET", Token: token})
@@ -175,7 +175,7 @@ func TestSearchReplacesDamagedFiles(t *testing.T) {
 func TestSearchReplacesDeletedFiles(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		all := newCluster(t, Options{History: true})
+		all := newCluster(t, Config{History: true})
 		a := all.lead("a")
 		a.acquire("before")
 		all.converge()
@@ -199,10 +199,10 @@ func TestSearchReplacesDeletedFiles(t *testing.T) {
 func TestSearchSaysThatTheEndIsMissing(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m := start(t, tempDir(t), Options{History: true})
+		m := start(t, tempDir(t), Config{History: true})
 		m.acquire("on")
 		m.stop()
-		m = start(t, m.dir, Options{})
+		m = start(t, m.dir, Config{})
 		m.acquire("off")
 		m.wantHistory("on lost")
 	})
@@ -237,7 +237,7 @@ func TestMemberWithoutAHistorySearchesThatOfTheOthers(t *testing.T) {
 func TestCanceledSearchStops(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m := start(t, tempDir(t), Options{History: true})
+		m := start(t, tempDir(t), Config{History: true})
 		open := openRequest()
 		open.Metadata = map[string]string{"padding": strings.Repeat("x", 4000)}
 		for range 100 {
@@ -258,7 +258,7 @@ func TestCanceledSearchStops(t *testing.T) {
 func TestMembersServeOnlyHistoryFiles(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		all := newCluster(t, Options{History: true})
+		all := newCluster(t, Config{History: true})
 		a := all.lead("a")
 		members := a.parts.node.Members().Members
 		b := members[slices.IndexFunc(members, func(m member.Member) bool { return m.Name == "b" })]
@@ -273,10 +273,10 @@ func TestMembersServeOnlyHistoryFiles(t *testing.T) {
 func TestHistoryOfAnotherClusterIsNotServed(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		other := start(t, tempDir(t), Options{History: true})
+		other := start(t, tempDir(t), Config{History: true})
 		other.acquire("SECRET")
 		other.stop()
-		all := newCluster(t, Options{})
+		all := newCluster(t, Config{})
 		a := all.lead("a")
 		must(t, os.CopyFS(filepath.Join(a.dir, historyDir), os.DirFS(filepath.Join(other.dir, historyDir))))
 		a.wantHistory("lost", "another cluster")
@@ -288,7 +288,7 @@ func TestHistoryOfAnotherClusterIsNotServed(t *testing.T) {
 func TestHistoryFromBeforeARestoreIsNotContinued(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		old := start(t, tempDir(t), Options{History: true})
+		old := start(t, tempDir(t), Config{History: true})
 		old.acquire("backed up")
 		backup := old.backUp()
 		for range 5 {
@@ -301,7 +301,7 @@ func TestHistoryFromBeforeARestoreIsNotContinued(t *testing.T) {
 		dir := tempDir(t)
 		must(t, restore(dir, backup, 1000))
 		must(t, os.CopyFS(filepath.Join(dir, historyDir), os.DirFS(filepath.Join(old.dir, historyDir))))
-		m := start(t, dir, Options{History: true})
+		m := start(t, dir, Config{History: true})
 		m.acquire("after")
 		m.wantHistory("(backed up) after") // the restored member then revokes that lease
 		equal(t, "files", len(m.stopAndCheckHistory(0)), 1)
@@ -316,7 +316,7 @@ func TestHistoryFromBeforeARestoreIsNotContinued(t *testing.T) {
 func TestUpgradeFromAHistoryOfCommands(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m := start(t, tempDir(t), Options{})
+		m := start(t, tempDir(t), Config{})
 		m.acquire("in the snapshot")
 		must(t, m.snapshot(t.Context()))
 		m.acquire("in the log")
@@ -327,7 +327,7 @@ func TestUpgradeFromAHistoryOfCommands(t *testing.T) {
 		dir := filepath.Join(m.dir, historyDir)
 		must(t, diskImage{name: []byte(text), "synced.json": []byte(checkpoint)}.writeTo(dir))
 
-		m = start(t, m.dir, Options{History: true})
+		m = start(t, m.dir, Config{History: true})
 		m.acquire("after")
 		m.wantHistory("gap (in the snapshot) in the log after", "skipped 1 history file of commands")
 		time.Sleep(time.Minute)

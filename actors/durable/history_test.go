@@ -66,14 +66,14 @@ func TestE3_HistoryHasTheEventsOfWatch(t *testing.T) {
 			commands := randomlog.Commands(uint64(seed), profile)
 			sessions := map[string]string{}
 			split := len(commands) / 3
-			m := start(t, tempDir(t), Options{})
+			m := start(t, tempDir(t), Config{})
 			eventually(t, "leadership", m.isLeader)
 			m.sendRandom(commands[:split], sessions)
 			must(t, m.snapshot(t.Context()))
 			revision := m.records()[0].GetEngine().Revision
 			m.stop()
 
-			m = start(t, m.dir, Options{History: true, HistoryFileBytes: 4 << 10})
+			m = start(t, m.dir, Config{History: true, HistoryFileBytes: 4 << 10})
 			eventually(t, "leadership", m.isLeader)
 			m.sendRandom(commands[split:], sessions)
 			var events []*pb.Event
@@ -118,7 +118,7 @@ func asWatched(e *pb.Event) *pb.Event {
 func TestHistoryChecksDetectDamage(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m := start(t, tempDir(t), Options{History: true, HistoryFileBytes: 1000})
+		m := start(t, tempDir(t), Config{History: true, HistoryFileBytes: 1000})
 		for range 10 {
 			m.acquire("L")
 			synctest.Wait()
@@ -157,7 +157,7 @@ func TestE3_NewFileOnlyAfterGap(t *testing.T) {
 		{history: true, files: 2},
 		{history: true, files: 2},
 	} {
-		m := start(t, dir, Options{History: run.history})
+		m := start(t, dir, Config{History: run.history})
 		m.acquire("L")
 		if run.snapshot {
 			must(t, m.snapshot(t.Context()))
@@ -172,7 +172,7 @@ func TestE3_NewFileOnlyAfterGap(t *testing.T) {
 func TestE3_NewFileAfterInstalledSnapshot(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{History: true})
+		c := newCluster(t, Config{History: true})
 		leader := c.leader()
 		populate(leader)
 		c.converge()
@@ -196,7 +196,7 @@ func TestE3_NewFileAfterInstalledSnapshot(t *testing.T) {
 func TestE3_HistoryIsSyncedBeforeASnapshot(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m := start(t, tempDir(t), Options{History: true})
+		m := start(t, tempDir(t), Config{History: true})
 		m.acquire("L")
 		synctest.Wait()
 		must(t, m.snapshot(t.Context()))
@@ -213,9 +213,9 @@ func TestDroppedHistoryIsCounted(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		dir := tempDir(t)
-		start(t, dir, Options{}).stop()
+		start(t, dir, Config{}).stop()
 		must(t, os.WriteFile(filepath.Join(dir, historyDir), nil, 0o600)) // in place of the directory
-		m := start(t, dir, Options{History: true})
+		m := start(t, dir, Config{History: true})
 		m.acquire("L")
 		synctest.Wait()
 		equal(t, "dropped commands", m.DroppedHistory(), m.records()[0].GetEngine().Applied)
@@ -226,7 +226,7 @@ func TestHistoryFollowsItsOptions(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		dir := tempDir(t)
-		files := func(o Options) []history.File {
+		files := func(o Config) []history.File {
 			m := start(t, dir, o)
 			for range 50 {
 				m.openSession()
@@ -237,10 +237,10 @@ func TestHistoryFollowsItsOptions(t *testing.T) {
 			equal(t, "the file names its cluster", strings.Contains(texts[len(texts)-1], m.ClusterID()), true)
 			return names
 		}
-		if names := files(Options{History: true, HistoryFileBytes: 1000}); len(names) < 3 {
+		if names := files(Config{History: true, HistoryFileBytes: 1000}); len(names) < 3 {
 			t.Errorf("got the files %v, want several", names)
 		}
-		if names := files(Options{History: true, HistoryMaxBytes: 200}); len(names) != 1 {
+		if names := files(Config{History: true, HistoryMaxBytes: 200}); len(names) != 1 {
 			t.Errorf("got the files %v, want only the newest", names)
 		}
 	})
@@ -249,7 +249,7 @@ func TestHistoryFollowsItsOptions(t *testing.T) {
 func TestE3_KeepAlivesLeaveOnlyAMarkEachMinute(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m := start(t, tempDir(t), Options{History: true})
+		m := start(t, tempDir(t), Config{History: true})
 		keepAlive := &pb.KeepAliveRequest{SessionId: m.openSession()}
 		countLines := func() int {
 			synctest.Wait()

@@ -29,7 +29,7 @@ func TestLogSizeIsBounded(t *testing.T) {
 	}
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m := start(t, tempDir(t), Options{})
+		m := start(t, tempDir(t), Config{})
 		m.acquire("L")
 		m.writeValues(48 << 20)
 		var size int64
@@ -48,7 +48,7 @@ func TestWaitersKeepPositionAcrossLeaderChange(t *testing.T) {
 	t.Parallel()
 	for name, depose := range leaderChanges {
 		runBubble(t, name, func(t *testing.T) {
-			c := newCluster(t, Options{})
+			c := newCluster(t, Config{})
 			old := c.leader()
 			old.acquire("L")
 			var waiters sync.WaitGroup
@@ -118,7 +118,7 @@ func TestMemberCatchesUpPromptly(t *testing.T) {
 func TestStalledBackupBlocksNothing(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m := start(t, tempDir(t), Options{})
+		m := start(t, tempDir(t), Config{})
 		for i := range 1000 { // several snapshot steps
 			m.acquire(fmt.Sprint("L", i))
 		}

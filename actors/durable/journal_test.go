@@ -20,7 +20,7 @@ import (
 func TestOptionDefaults(t *testing.T) {
 	t.Parallel()
 	given := &Cluster{Members: map[string]string{"a": "localhost:1"}}
-	o, err := Options{Cluster: given}.withDefaults()
+	o, err := Config{Cluster: given}.withDefaults()
 	must(t, err)
 	equal(t, "HistoryFileBytes", o.HistoryFileBytes, DefaultHistoryFileBytes)
 	equal(t, "HistoryMaxBytes", o.HistoryMaxBytes, DefaultHistoryMaxBytes)
@@ -29,14 +29,14 @@ func TestOptionDefaults(t *testing.T) {
 	equal(t, "the caller's Timeout", given.Timeout, 0)
 
 	given.Timeout = minTimeout
-	o, err = Options{Cluster: given, HistoryFileBytes: 900, HistoryMaxBytes: 1000}.withDefaults()
+	o, err = Config{Cluster: given, HistoryFileBytes: 900, HistoryMaxBytes: 1000}.withDefaults()
 	must(t, err)
 	equal(t, "capped HistoryFileBytes", o.HistoryFileBytes, 500)
 }
 
 func TestJournalServesOneEngine(t *testing.T) {
 	t.Parallel()
-	j, err := Open(tempDir(t), Options{History: true})
+	j, err := Open(tempDir(t), Config{History: true})
 	must(t, err)
 	_, statusErr := j.Status(t.Context())
 	for _, err := range []error{
@@ -54,7 +54,7 @@ func TestJournalServesOneEngine(t *testing.T) {
 	_, err = startEngine(t, j, actors.Config{})
 	wantError(t, err, "another engine has used it")
 
-	j, err = Open(m.dir, Options{})
+	j, err = Open(m.dir, Config{})
 	must(t, err)
 	must(t, j.Close())
 	_, err = startEngine(t, j, actors.Config{})
@@ -67,7 +67,7 @@ func TestStartFailsIfThePortIsTaken(t *testing.T) {
 	l, err := net.Listen("tcp", members["a"])
 	must(t, err)
 	defer l.Close()
-	_, err = tryStart(t, tempDir(t), Options{Cluster: &Cluster{Members: members}}, actors.Config{})
+	_, err = tryStart(t, tempDir(t), Config{Cluster: &Cluster{Members: members}}, actors.Config{})
 	wantError(t, err, "listening for other members")
 }
 
@@ -85,7 +85,7 @@ func TestMemberFailsWithoutItsListener(t *testing.T) {
 
 func TestFullDiskErrorSaysWhatToDo(t *testing.T) {
 	t.Parallel()
-	_, err := Open(tempDir(t), Options{disk: func(func() error) error { return syscall.ENOSPC }})
+	_, err := Open(tempDir(t), Config{disk: func(func() error) error { return syscall.ENOSPC }})
 	wantError(t, err, "durable: open: ", "free some space")
 	equal(t, "the error is ENOSPC", errors.Is(err, syscall.ENOSPC), true)
 }
@@ -116,7 +116,7 @@ func TestWarningsNameOnlyRealProblems(t *testing.T) {
 		equal(t, "warnings about a corrupt snapshot", warnings("ignoring a corrupt snapshot"), 1)
 
 		for _, extra := range []time.Duration{0, 1} {
-			c.options = Options{}
+			c.options = Config{}
 			c.start("a")
 			c.start("b")
 			c.options = slowDisk(c.timeout/2 + extra)

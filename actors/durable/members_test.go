@@ -53,7 +53,7 @@ func TestGrowFromSingleServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()
 		c := newStoppedCluster(t, "a")
-		a := start(t, filepath.Join(c.dir, "a"), Options{})
+		a := start(t, filepath.Join(c.dir, "a"), Config{})
 		a.acquire("L")
 		err := a.AddMember(ctx, "b", address("b"))
 		wantError(t, err, "single server")
@@ -79,8 +79,8 @@ func TestGrowFromSingleServer(t *testing.T) {
 		a.stop()
 		leader := c.leader()
 		equal(t, "holders", leader.lock("L").HolderCount, 1)
-		_, err = tryStart(t, a.dir, Options{}, actors.Config{})
-		wantError(t, err, "set Options.Cluster")
+		_, err = tryStart(t, a.dir, Config{}, actors.Config{})
+		wantError(t, err, "set Config.Cluster")
 		c.start("a")
 		c.converge()
 		must(t, leader.RemoveMember(ctx, "a"))
@@ -105,7 +105,7 @@ func (m *testMember) post(to *testMember, path string) error {
 func TestMemberOfAnotherClusterIsRejected(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
+		c := newCluster(t, Config{})
 		leader := c.leader()
 		c.addresses = map[string]string{"d": address("d")}
 		d := c.startAlone("d")
@@ -121,7 +121,7 @@ func TestMemberOfAnotherClusterIsRejected(t *testing.T) {
 func TestEmptyDiskDoesNotVote(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
+		c := newCluster(t, Config{})
 		leader := c.leader()
 		leader.acquire("L")
 		wiped := c.next(leader)
@@ -272,7 +272,7 @@ func TestJoiningMemberWaitsToBeAdded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newStoppedCluster(t, "a")
 		c.startAlone("a")
-		b := start(t, tempDir(t), Options{Member: "b", Cluster: &Cluster{
+		b := start(t, tempDir(t), Config{Member: "b", Cluster: &Cluster{
 			Members: map[string]string{"b": address("b")},
 			Join:    true,
 			network: host{c.network, address("b")},
@@ -305,7 +305,7 @@ func TestMemberWithUnknownFormatCannotJoin(t *testing.T) {
 func TestAddMemberAgainAfterDiskLoss(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
+		c := newCluster(t, Config{})
 		leader := c.leader()
 		c.addresses["d"] = address("d")
 		c.options = slowDisk(time.Second)
@@ -318,7 +318,7 @@ func TestAddMemberAgainAfterDiskLoss(t *testing.T) {
 		d.stop()
 		must(t, os.RemoveAll(d.dir))
 
-		c.options = Options{}
+		c.options = Config{}
 		c.start("d")
 		err = leader.AddMember(t.Context(), "d", address("d"))
 		must(t, err)
@@ -331,7 +331,7 @@ func TestAddMemberAgainAfterDiskLoss(t *testing.T) {
 func TestRemoveMemberKeepsQuorum(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
+		c := newCluster(t, Config{})
 		c.converge()
 		leader := c.leader()
 		down := c.next(leader)
@@ -348,7 +348,7 @@ func TestLeaderChangeDuringMembershipChange(t *testing.T) {
 	t.Parallel()
 	for name, cutAfter := range map[string]time.Duration{"commit": 5 * time.Millisecond, "catch-up": 100 * time.Millisecond} {
 		runBubble(t, name, func(t *testing.T) {
-			c := newCluster(t, Options{})
+			c := newCluster(t, Config{})
 			c.converge()
 			leader := c.leader()
 			var slow brake
@@ -409,7 +409,7 @@ func TestStatusAndTransferWithFrozenMembers(t *testing.T) {
 func TestAdminCallsWorkOnFollowers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
+		c := newCluster(t, Config{})
 		c.lead("a").acquire("L")
 		b := c.members["b"]
 		c.addresses["d"] = address("d")
@@ -425,7 +425,7 @@ func TestAdminCallsWorkOnFollowers(t *testing.T) {
 
 		dir := tempDir(t)
 		must(t, restore(dir, b.backUp(), 1000))
-		equal(t, "holders in the backup", start(t, dir, Options{}).lock("L").HolderCount, 1)
+		equal(t, "holders in the backup", start(t, dir, Config{}).lock("L").HolderCount, 1)
 	})
 }
 
@@ -433,7 +433,7 @@ func TestAdminCallsWorkOnFollowers(t *testing.T) {
 func TestBackupWorksRightAfterTransfer(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
+		c := newCluster(t, Config{})
 		a := c.lead("a")
 		c.members["c"].stop()
 		c.options = slowDisk(50 * time.Millisecond)
@@ -458,7 +458,7 @@ func (c *cluster) impostor(name string, m *testMember) *peer.Dialer {
 func TestRemovedMemberIsRefusedBeforeTheLogIsReplayed(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
+		c := newCluster(t, Config{})
 		a := c.lead("a")
 		must(t, a.RemoveMember(t.Context(), "c"))
 		c.members["c"].stop()
@@ -498,7 +498,7 @@ func TestRemovedMemberIsRefused(t *testing.T) {
 	t.Parallel()
 	for _, informed := range []bool{true, false} {
 		runBubble(t, fmt.Sprint("informed=", informed), func(t *testing.T) {
-			c := newCluster(t, Options{})
+			c := newCluster(t, Config{})
 			a := c.lead("a")
 			removed := c.members["c"]
 			c.isolate(removed, !informed)
@@ -551,7 +551,7 @@ func TestRemovalSurvivesCrash(t *testing.T) {
 		loseUnwritten := copyDir(t, a.dir)
 		c.stopAll()
 		loseUnwritten()
-		start(t, a.dir, Options{}).acquire("L")
+		start(t, a.dir, Config{}).acquire("L")
 	})
 }
 
@@ -576,12 +576,12 @@ func TestE4_AutoFloorNeedsFoundersWhoseClocksAgree(t *testing.T) {
 func TestTypoInOwnAddressIsReportedAndNotStored(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
+		c := newCluster(t, Config{})
 		a := c.lead("a")
 		c.members["c"].stop()
 
 		var log bytes.Buffer // the handler serializes its writes
-		o := Options{Member: "c", Cluster: &Cluster{
+		o := Config{Member: "c", Cluster: &Cluster{
 			Members: map[string]string{"a": address("a"), "b": address("b"), "c": address("z")},
 			Listen:  address("c"),
 			Timeout: c.timeout,
@@ -607,7 +607,7 @@ func TestTypoInOwnAddressCanBeCorrectedWhileGrowing(t *testing.T) {
 		c := newStoppedCluster(t, "a")
 		dir := filepath.Join(c.dir, "a")
 		restoreInto(t, dir)
-		mistyped := start(t, dir, Options{Member: "a", Cluster: &Cluster{
+		mistyped := start(t, dir, Config{Member: "a", Cluster: &Cluster{
 			Members: map[string]string{"a": address("z")},
 			Timeout: c.timeout,
 			network: host{c.network, address("z")},
@@ -635,7 +635,7 @@ func TestTypoInOwnAddressCanBeCorrectedWhileGrowing(t *testing.T) {
 func TestMemberMovesToAnotherAddress(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
+		c := newCluster(t, Config{})
 		a := c.lead("a")
 		c.members["b"].stop()
 		c.addresses["b"] = address("z")
@@ -650,7 +650,7 @@ func TestMemberMovesToAnotherAddress(t *testing.T) {
 func TestLaggingMemberFollowsALeaderThatItDoesNotKnow(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
+		c := newCluster(t, Config{})
 		a := c.lead("a")
 		c.members["c"].stop()
 		c.addresses["d"] = address("d")
@@ -668,7 +668,7 @@ func TestLaggingMemberFollowsALeaderThatItDoesNotKnow(t *testing.T) {
 func TestMembersPortServesNoHTTP1(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
+		c := newCluster(t, Config{})
 		text := c.postWith(nil, "a", "/report", fmt.Sprint(member.Format))
 		equal(t, "response", text, "this port is for cluster members\n")
 	})

@@ -37,7 +37,7 @@ func TestMembersRestartWithoutTheDNS(t *testing.T) {
 	for name, delay := range map[string]time.Duration{"slow": 5 * time.Second, "silent": time.Hour} {
 		t.Run(name, func(t *testing.T) {
 			inDNSBubble(t, func(t *testing.T) {
-				c := newCluster(t, Options{})
+				c := newCluster(t, Config{})
 				c.converge()
 				c.delayDNS(delay)
 				log := c.captureLog()
@@ -76,7 +76,7 @@ func TestDefaultListenAddressNeedsNoDNS(t *testing.T) {
 		"10.0.0.1:7421":        "10.0.0.1:7421",
 		"[fe80::1%eth0]:7421":  "[fe80::1%eth0]:7421",
 	} {
-		o, _ := Options{Cluster: &Cluster{Members: map[string]string{"a": address}}}.withDefaults()
+		o, _ := Config{Cluster: &Cluster{Members: map[string]string{"a": address}}}.withDefaults()
 		equal(t, "the default for "+address, o.Cluster.Listen, want)
 	}
 }
@@ -86,7 +86,7 @@ func TestDefaultListenAddressNeedsNoDNS(t *testing.T) {
 func TestMovedMemberGetsASnapshot(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
+		c := newCluster(t, Config{})
 		a := c.lead("a")
 		c.members["b"].stop()
 		for _, lock := range []string{"L", "M"} {
@@ -140,7 +140,7 @@ func TestDistanceIsNotTakenForOverload(t *testing.T) {
 func TestManyStatusCallsOpenFewConnections(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
+		c := newCluster(t, Config{})
 		a := c.lead("a")
 		c.network.between(address("a"), c.allAddresses(), func(r *route) { r.latency = time.Millisecond })
 		var calls sync.WaitGroup

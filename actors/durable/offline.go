@@ -78,7 +78,7 @@ type Restored struct {
 
 // Restore creates the data directory of a new one-member cluster from a backup. The directory must
 // be empty or not exist, and is not touched if Restore refuses its arguments. Afterwards, open it
-// with the same Options.Member and add the other members.
+// with the same Config.Member and add the other members.
 //
 // A backup has no record of later grants, so stop all jobs first. The restored leases are revoked,
 // and the restored requests are canceled.
@@ -87,9 +87,9 @@ type Restored struct {
 // which must not be behind the time of the backup. Otherwise it is the given number, which must be
 // above every token that the old service has issued. Restore refuses a floor below a token in the
 // backup.
-func Restore(dir string, backup io.Reader, tokenFloor Token, o Options) (_ *Restored, err error) {
+func Restore(dir string, backup io.Reader, tokenFloor Token, config Config) (_ *Restored, err error) {
 	defer wrap(&err, "restore")
-	o, err = o.withDefaults()
+	config, err = config.withDefaults()
 	if err != nil {
 		return nil, err
 	}
@@ -102,7 +102,7 @@ func Restore(dir string, backup io.Reader, tokenFloor Token, o Options) (_ *Rest
 		return nil, err
 	}
 
-	id := member.NewIdentity(o.Member)
+	id := member.NewIdentity(config.Member)
 	id.Cluster = uuid.New() // members of the old cluster may still be running
 	founders := []member.Member{{ID: id.ID, Name: id.Name, Voter: true}}
 	err = s.Found(founders, func(w io.Writer) error { return apply.WriteInitial(w, restored.State) })

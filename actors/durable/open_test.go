@@ -47,7 +47,7 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 	t.Parallel()
 	type setup = func(t *testing.T, dir string)
 	used := func(t *testing.T, dir string) {
-		m := start(t, dir, Options{})
+		m := start(t, dir, Config{})
 		m.acquire("L")
 		m.stop()
 	}
@@ -65,7 +65,7 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 		}
 	}
 	inUse := func(t *testing.T, dir string) {
-		j, err := Open(dir, Options{})
+		j, err := Open(dir, Config{})
 		must(t, err)
 		t.Cleanup(func() { must(t, j.Close()) })
 		synctest.Wait() // the log allocates its next file in the background
@@ -78,7 +78,7 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 		}
 	}
 	clusterMember := func(t *testing.T, dir string) {
-		c := newCluster(t, Options{})
+		c := newCluster(t, Config{})
 		c.lead("a").acquire("L")
 		c.stopAll()
 		source := os.DirFS(c.members["a"].dir)
@@ -93,10 +93,10 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 		used(t, dir)
 		must(t, os.Truncate(snapshotFiles(t, dir)[0], 1))
 	}
-	members := func(a, b string) Options {
-		return Options{Cluster: &Cluster{Members: map[string]string{"a": a, "b": b}}}
+	members := func(a, b string) Config {
+		return Config{Cluster: &Cluster{Members: map[string]string{"a": a, "b": b}}}
 	}
-	alone := Options{Cluster: &Cluster{Members: map[string]string{"a": "localhost:1"}}}
+	alone := Config{Cluster: &Cluster{Members: map[string]string{"a": "localhost:1"}}}
 	exposed := members("localhost:1", "localhost:2")
 	exposed.Cluster.Listen = ":1"
 	hasty := members("localhost:1", "localhost:2")
@@ -104,20 +104,20 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 
 	for name, test := range map[string]struct {
 		setup   setup
-		options Options
+		options Config
 		want    string
 	}{
-		"another member":   {used, Options{Member: "b"}, `belongs to member "a", not "b"; set Options.Member`},
-		"higher format":    {inFormat(unknownFormat), Options{History: true}, "member.json: " + unknownFormatError},
-		"lower format":     {inFormat(member.Format - 1), Options{History: true}, "make a backup with the previous program"},
-		"foreign file":     {with("notes.txt", "x"), Options{}, "contains notes.txt"},
-		"missing log":      {without(store.LogDir), Options{}, "replace this member or restore a backup"},
-		"missing mark":     {without(store.MarkFile), Options{}, "replace this member or restore a backup"},
-		"missing identity": {without(store.IdentityFile), Options{}, "no member.json; if a member has used it"},
-		"missing snapshot": {lostSnapshot, Options{History: true}, "a snapshot is missing"},
-		"corrupt snapshot": {corruptSnapshot, Options{}, "replace this member or restore a backup"},
-		"missing list":     {clusterMember, Options{History: true}, "set Options.Cluster"},
-		"in use":           {inUse, Options{}, fmt.Sprint("process ", os.Getpid())},
+		"another member":   {used, Config{Member: "b"}, `belongs to member "a", not "b"; set Config.Member`},
+		"higher format":    {inFormat(unknownFormat), Config{History: true}, "member.json: " + unknownFormatError},
+		"lower format":     {inFormat(member.Format - 1), Config{History: true}, "make a backup with the previous program"},
+		"foreign file":     {with("notes.txt", "x"), Config{}, "contains notes.txt"},
+		"missing log":      {without(store.LogDir), Config{}, "replace this member or restore a backup"},
+		"missing mark":     {without(store.MarkFile), Config{}, "replace this member or restore a backup"},
+		"missing identity": {without(store.IdentityFile), Config{}, "no member.json; if a member has used it"},
+		"missing snapshot": {lostSnapshot, Config{History: true}, "a snapshot is missing"},
+		"corrupt snapshot": {corruptSnapshot, Config{}, "replace this member or restore a backup"},
+		"missing list":     {clusterMember, Config{History: true}, "set Config.Cluster"},
+		"in use":           {inUse, Config{}, fmt.Sprint("process ", os.Getpid())},
 		"beyond loopback":  {nil, members("10.0.0.1:1", "localhost:2"), "beyond loopback; set Cluster.TLS"},
 		"no address":       {nil, members("", "localhost:2"), `no address for "a"`},
 		"same address":     {nil, members("localhost:1", "localhost:1"), `"a" and "b" have the same address`},
@@ -146,7 +146,7 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 func TestFilesArePrivate(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "a", "b")
-	m := start(t, dir, Options{History: true})
+	m := start(t, dir, Config{History: true})
 	m.acquire("L")
 	must(t, m.snapshot(t.Context()))
 	m.stop()
@@ -158,7 +158,7 @@ func TestFilesArePrivate(t *testing.T) {
 
 func TestRelativePathSurvivesChdir(t *testing.T) {
 	t.Chdir(t.TempDir())
-	m := start(t, "locks", Options{History: true})
+	m := start(t, "locks", Config{History: true})
 	t.Chdir(t.TempDir())
 	m.acquire("L")
 	must(t, m.snapshot(t.Context()))
@@ -179,7 +179,7 @@ func TestReopenWhileForking(t *testing.T) {
 	}
 	dir := tempDir(t)
 	for range 100 {
-		j, err := Open(dir, Options{})
+		j, err := Open(dir, Config{})
 		must(t, err)
 		must(t, j.Close())
 	}
@@ -191,7 +191,7 @@ func TestMovedDirectory(t *testing.T) {
 	for _, replaced := range []bool{false, true} {
 		runBubble(t, fmt.Sprint("replaced=", replaced), func(t *testing.T) {
 			dir := filepath.Join(tempDir(t), "locks")
-			m := start(t, dir, Options{})
+			m := start(t, dir, Config{})
 			m.acquire("L")
 			must(t, os.Rename(dir, dir+".old"))
 			if replaced {
@@ -203,7 +203,7 @@ func TestMovedDirectory(t *testing.T) {
 			if replaced {
 				equal(t, "files in the new directory", countEntries(t, dir), 0)
 			}
-			m = start(t, dir+".old", Options{})
+			m = start(t, dir+".old", Config{})
 			equal(t, "position", m.acquire("L").Position, 1)
 		})
 	}
@@ -213,7 +213,7 @@ func TestIdleServerNoticesEmptiedDirectory(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		dir := tempDir(t)
-		m := start(t, dir, Options{History: true})
+		m := start(t, dir, Config{History: true})
 		time.Sleep(time.Minute)
 		entries, err := os.ReadDir(dir)
 		must(t, err)
@@ -229,7 +229,7 @@ func TestIdleServerNoticesEmptiedDirectory(t *testing.T) {
 func TestCloseFailsRunningEngine(t *testing.T) {
 	t.Parallel()
 	for range sized(4, 40) {
-		m := start(t, tempDir(t), Options{})
+		m := start(t, tempDir(t), Config{})
 		m.acquire("L")
 		var calls sync.WaitGroup
 		for range 4 {
@@ -255,7 +255,7 @@ func TestOpenFromSymlinkedWorkingDirectory(t *testing.T) {
 	must(t, err)
 	must(t, os.Symlink(release, current))
 	t.Chdir(current)
-	j, err := Open("../data", Options{})
+	j, err := Open("../data", Config{})
 	must(t, err)
 	must(t, j.Close())
 	_, err = os.Stat(filepath.Join(root, "releases", "data", store.IdentityFile))
@@ -267,7 +267,7 @@ func TestSingleServerLeadsAtOnce(t *testing.T) {
 		dir := tempDir(t)
 		for range 2 {
 			began := time.Now()
-			m := start(t, dir, Options{})
+			m := start(t, dir, Config{})
 			m.openSession()
 			equal(t, "served before the election timeout", time.Since(began) < DefaultTimeout/10, true)
 			m.stop()

@@ -51,7 +51,7 @@ func TestP1_WholeStateSurvivesRestart(t *testing.T) {
 	t.Parallel()
 	for _, source := range []string{"log", "snapshot", "snapshot and log"} {
 		runBubble(t, source, func(t *testing.T) {
-			m, err := tryStart(t, tempDir(t), Options{}, actors.Config{TokenFloor: 500})
+			m, err := tryStart(t, tempDir(t), Config{}, actors.Config{TokenFloor: 500})
 			must(t, err)
 			time.Sleep(time.Minute)
 			populate(m)
@@ -67,7 +67,7 @@ func TestP1_WholeStateSurvivesRestart(t *testing.T) {
 				time.Sleep(48 * time.Hour)
 
 				restarted := time.Now()
-				m = start(t, m.dir, Options{})
+				m = start(t, m.dir, Config{})
 				time.Sleep(time.Second)
 				after := m.records()
 
@@ -89,7 +89,7 @@ func TestE4_TokenFloorNeverDecreases(t *testing.T) {
 	t.Parallel()
 	dir := tempDir(t)
 	for _, run := range []struct{ floor, want int64 }{{100, 101}, {100, 102}, {0, 103}, {50, 104}, {200, 201}} {
-		m, err := tryStart(t, dir, Options{}, actors.Config{TokenFloor: lease.Token(run.floor)})
+		m, err := tryStart(t, dir, Config{}, actors.Config{TokenFloor: lease.Token(run.floor)})
 		must(t, err)
 		equal(t, "token", m.acquire("L").Lease.Token, run.want)
 		m.do(&pb.RevokeRequest{Lock: "L", Token: run.want, Force: true})
@@ -99,17 +99,17 @@ func TestE4_TokenFloorNeverDecreases(t *testing.T) {
 
 func TestLimitsDoNotAffectLoggedCommands(t *testing.T) {
 	t.Parallel()
-	m := start(t, tempDir(t), Options{})
+	m := start(t, tempDir(t), Config{})
 	for range 4 {
 		m.acquire("L")
 	}
 	m.stop()
-	m, err := tryStart(t, m.dir, Options{}, actors.Config{Quota: access.Quota{Sessions: 1, Leases: 1}})
+	m, err := tryStart(t, m.dir, Config{}, actors.Config{Quota: access.Quota{Sessions: 1, Leases: 1}})
 	must(t, err)
 	equal(t, "waiters", m.lock("L").WaiterCount, 3)
 	equal(t, "reason", m.try(openRequest()).GetError().GetReason(), pb.Reason_REASON_LIMIT_EXCEEDED)
 	m.stop()
-	m = start(t, m.dir, Options{})
+	m = start(t, m.dir, Config{})
 	sessions := m.do(&pb.ListSessionsRequest{}).GetListSessions().Sessions
 	equal(t, "sessions", len(sessions), 4)
 }
@@ -117,14 +117,14 @@ func TestLimitsDoNotAffectLoggedCommands(t *testing.T) {
 func TestAbandonedSessionsExpireTogetherAfterRestart(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m := start(t, tempDir(t), Options{})
+		m := start(t, tempDir(t), Config{})
 		for range 6 {
 			open := m.do(&pb.OpenSessionRequest{Name: "job", Ttl: durationpb.New(time.Second)}).GetOpenSession()
 			m.do(acquireRequest(open.SessionId, 1, "L"))
 		}
 		m.stop()
 		restarted := time.Now()
-		m = start(t, m.dir, Options{})
+		m = start(t, m.dir, Config{})
 		resp := m.do(&pb.AcquireRequest{SessionId: m.openSession(), Seq: 1, Lock: "L"}).GetAcquire()
 		equal(t, "token", resp.Lease.GetToken(), 2)
 		equal(t, "wait", time.Since(restarted), time.Second)
@@ -134,7 +134,7 @@ func TestAbandonedSessionsExpireTogetherAfterRestart(t *testing.T) {
 func TestLogIsCompacted(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m := start(t, tempDir(t), Options{snapshotBytes: 2 << 10})
+		m := start(t, tempDir(t), Config{snapshotBytes: 2 << 10})
 		for range 100 {
 			m.acquire("L")
 			synctest.Wait()
@@ -143,7 +143,7 @@ func TestLogIsCompacted(t *testing.T) {
 			t.Errorf("the log still has entries %d to %d", first, m.applied())
 		}
 		m.stop()
-		m = start(t, m.dir, Options{})
+		m = start(t, m.dir, Config{})
 		equal(t, "position", m.acquire("L").Position, 100)
 	})
 }
@@ -185,7 +185,7 @@ func TestOutcomesDuringStopAreTruthful(t *testing.T) {
 		m.stop()
 		callers.Wait()
 
-		m = start(t, m.dir, Options{})
+		m = start(t, m.dir, Config{})
 		holders := map[pb.Reason]uint32{pb.Reason_REASON_UNSPECIFIED: 1, pb.Reason_REASON_NOT_LOGGED: 0}
 		for i, reason := range reasons {
 			if want, ok := holders[reason]; ok {

@@ -33,7 +33,7 @@ func TestMemberStopsIfOthersWereRolledBack(t *testing.T) {
 	}
 	for name, interrupt := range interruptions {
 		runBubble(t, name, func(t *testing.T) {
-			c := newCluster(t, Options{})
+			c := newCluster(t, Config{})
 			c.lead("a").acquire("L")
 			c.converge()
 			synctest.Wait()
@@ -71,7 +71,7 @@ func TestMemberStopsIfOthersWereRolledBack(t *testing.T) {
 func TestLastAppliedEntrySurvivesRestart(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
+		c := newCluster(t, Config{})
 		c.lead("a").acquire("L")
 		c.converge()
 		b := c.members["b"]
@@ -85,7 +85,7 @@ func TestLastAppliedEntrySurvivesRestart(t *testing.T) {
 func TestMemberStopsIfItWasRolledBack(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
+		c := newCluster(t, Config{})
 		a := c.lead("a")
 		c.converge()
 		synctest.Wait()

@@ -112,7 +112,7 @@ func (d *simDisk) isOff() bool {
 	return d.off
 }
 
-// sync implements Options.disk.
+// sync implements Config.disk.
 func (d *simDisk) sync(write func() error) error {
 	mark, err := d.recordMark()
 	if err != nil {

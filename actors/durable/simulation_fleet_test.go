@@ -111,7 +111,7 @@ func (f *fleet) start(name string) {
 		cluster.Members = map[string]string{name: address(name)}
 		cluster.Join = true
 	}
-	o := Options{Member: name, Cluster: cluster, History: true, disk: disk.sync, snapshotBytes: f.snapshotBytes}
+	o := Config{Member: name, Cluster: cluster, History: true, disk: disk.sync, snapshotBytes: f.snapshotBytes}
 	o.HistoryFileBytes = 16 << 10
 	j, err := Open(disk.dir, o)
 	if err != nil {

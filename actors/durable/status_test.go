@@ -35,7 +35,7 @@ func TestStatusShowsMemberThatHearsNoLeader(t *testing.T) {
 func TestStatusNoticesAFirewallAtTheCalledMember(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
+		c := newCluster(t, Config{})
 		leader := c.leader()
 		blocked := c.next(leader)
 		time.Sleep(10 * time.Second)
@@ -51,7 +51,7 @@ func TestStatusNoticesAFirewallAtTheCalledMember(t *testing.T) {
 func TestOneInboundConnectionIsEnoughForTheStatus(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
+		c := newCluster(t, Config{})
 		a := c.lead("a")
 		c.network.dropDials(func(from, to string) bool { return from == address("b") && to == address("a") })
 		// The success takes two round trips, and so arrives after the failure.

@@ -82,7 +82,7 @@ func TestMutualTLS(t *testing.T) {
 	for name := range addresses {
 		own := ca.config(name)
 		config := &Cluster{Members: addresses, TLS: func() *tls.Config { return own }, Timeout: c.timeout}
-		c.members[name] = start(t, tempDir(t), Options{Member: name, Cluster: config})
+		c.members[name] = start(t, tempDir(t), Config{Member: name, Cluster: config})
 	}
 	doNothing := func(context.Context, *client.Lease) error { return nil }
 	must(t, c.client().WithLock(t.Context(), "L", doNothing))
@@ -121,7 +121,7 @@ func TestOpenRefusesAnotherMembersCertificate(t *testing.T) {
 	t.Parallel()
 	config := newAuthority(t).config("b")
 	cluster := &Cluster{Members: map[string]string{"a": "127.0.0.1:1"}, TLS: func() *tls.Config { return config }}
-	_, err := Open(t.TempDir(), Options{Cluster: cluster})
+	_, err := Open(t.TempDir(), Config{Cluster: cluster})
 	wantError(t, err, `the certificate of member "b", but this is member "a"`)
 }
 
@@ -129,7 +129,7 @@ func TestTLSNeverTrustsTheSystemRoots(t *testing.T) {
 	t.Parallel()
 	config := func() *tls.Config { return new(tls.Config) }
 	cluster := &Cluster{Members: map[string]string{"a": "127.0.0.1:1"}, TLS: config}
-	_, err := Open(t.TempDir(), Options{Cluster: cluster})
+	_, err := Open(t.TempDir(), Config{Cluster: cluster})
 	wantError(t, err, "RootCAs must be set")
 }
 

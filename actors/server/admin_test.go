@@ -24,7 +24,7 @@ import (
 // openJournal returns the journal of a single server, which opens no port and so works in a
 // synctest bubble.
 func openJournal(t *testing.T) *durable.Journal {
-	journal, err := durable.Open(t.TempDir(), durable.Options{})
+	journal, err := durable.Open(t.TempDir(), durable.Config{})
 	check(t, err)
 	t.Cleanup(func() { _ = journal.Close() })
 	return journal
@@ -175,7 +175,7 @@ func TestBackupStream(t *testing.T) {
 			backup.Write(chunk)
 			time.Sleep(writeTimeout / 2)
 		}
-		_, err := durable.Restore(t.TempDir(), &backup, 1000, durable.Options{})
+		_, err := durable.Restore(t.TempDir(), &backup, 1000, durable.Config{})
 		check(t, err)
 
 		for changed, want := range map[string]string{"user": "PERMISSION_DENIED", "removed": "UNAUTHENTICATED"} {

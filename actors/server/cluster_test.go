@@ -40,7 +40,7 @@ func startClusterWith(t *testing.T, config Config) (a, b, c *harness) {
 		l.Close()
 		// The timeout allows for a busy machine.
 		cluster := &durable.Cluster{Members: addresses, Timeout: 2 * time.Second}
-		journal, err := durable.Open(t.TempDir(), durable.Options{Member: name, Cluster: cluster})
+		journal, err := durable.Open(t.TempDir(), durable.Config{Member: name, Cluster: cluster})
 		check(t, err)
 		t.Cleanup(func() { _ = journal.Close() })
 		config.Journal = journal
@@ -108,7 +108,7 @@ func startJoiner(t *testing.T, name string) string {
 	address := l.Addr().String()
 	l.Close()
 	cluster := &durable.Cluster{Members: map[string]string{name: address}, Join: true, Timeout: 2 * time.Second}
-	journal, err := durable.Open(t.TempDir(), durable.Options{Member: name, Cluster: cluster})
+	journal, err := durable.Open(t.TempDir(), durable.Config{Member: name, Cluster: cluster})
 	check(t, err)
 	t.Cleanup(func() { _ = journal.Close() })
 	start(t, Config{Journal: journal})
@@ -146,9 +146,9 @@ func TestBackupThroughAFollower(t *testing.T) {
 		backup = append(backup, chunk...)
 	}
 	dir := filepath.Join(t.TempDir(), "restored")
-	_, err := durable.Restore(dir, bytes.NewReader(backup), 1000, durable.Options{})
+	_, err := durable.Restore(dir, bytes.NewReader(backup), 1000, durable.Config{})
 	check(t, err)
-	journal, err := durable.Open(dir, durable.Options{})
+	journal, err := durable.Open(dir, durable.Config{})
 	check(t, err)
 	t.Cleanup(func() { _ = journal.Close() })
 	const read = `{"lock": "L", "key": "3"}`
@@ -257,7 +257,7 @@ func TestRevocationIsAuditedOnce(t *testing.T) {
 		l.Close()
 	}
 	cluster := &durable.Cluster{Members: members}
-	journal, err := durable.Open(t.TempDir(), durable.Options{Member: "a", Cluster: cluster})
+	journal, err := durable.Open(t.TempDir(), durable.Config{Member: "a", Cluster: cluster})
 	check(t, err)
 	t.Cleanup(func() { _ = journal.Close() })
 	audits := &messageCounter{text: "RevokeRequest"}

@@ -17,7 +17,7 @@ const readHistory = "AdminService/ReadHistory"
 
 // startWithHistory starts a single server in a bubble.
 func startWithHistory(t *testing.T, config Config) (*harness, *pipeListener) {
-	journal, err := durable.Open(t.TempDir(), durable.Options{Member: "a", History: true})
+	journal, err := durable.Open(t.TempDir(), durable.Config{Member: "a", History: true})
 	check(t, err)
 	t.Cleanup(func() { _ = journal.Close() })
 	config.Journal = journal

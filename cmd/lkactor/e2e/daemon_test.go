@@ -131,7 +131,7 @@ func TestServeExitsAfterWriteFailure(t *testing.T) {
 
 // poison appends an invalid entry to the log of a stopped server. Applying the entry fails.
 func poison(t *testing.T, dir string) {
-	journal, err := durable.Open(dir, durable.Options{})
+	journal, err := durable.Open(dir, durable.Config{})
 	check(t, err)
 	defer journal.Close()
 	system := cli.NewActorSystem()

@@ -87,7 +87,7 @@ func start() (n *node, err error) {
 			return nil, err
 		}
 	}
-	n.journal, err = durable.Open(filepath.Join(*data, *self), durable.Options{Member: *self, Cluster: replication})
+	n.journal, err = durable.Open(filepath.Join(*data, *self), durable.Config{Member: *self, Cluster: replication})
 	if err != nil {
 		return nil, err
 	}

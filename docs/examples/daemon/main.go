@@ -51,7 +51,7 @@ func run(ctx context.Context, system *actor.ActorSystem, dir string) (err error)
 	}
 	defer listener.Close()
 
-	journal, err := durable.Open(dir, durable.Options{History: true})
+	journal, err := durable.Open(dir, durable.Config{History: true})
 	if err != nil {
 		return err
 	}

@@ -126,7 +126,7 @@ type member struct {
 }
 
 func startMember(t *testing.T, dir, name string, addresses map[string]string) *member {
-	journal, err := durable.Open(dir, durable.Options{Member: name, Cluster: &durable.Cluster{Members: addresses}})
+	journal, err := durable.Open(dir, durable.Config{Member: name, Cluster: &durable.Cluster{Members: addresses}})
 	check(t, err)
 	quiet := func(*actor.ActorSystem) *slog.Logger { return slog.New(slog.DiscardHandler) }
 	engine, err := actors.Start(actor.NewActorSystem(actor.WithLoggerFactory(quiet)), actors.Config{Journal: journal})

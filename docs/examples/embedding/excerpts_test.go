@@ -249,7 +249,7 @@ func TestPipelineRunsInOrderUntilFailure(t *testing.T) {
 
 // nextToken starts an engine on a directory, and returns the token of its first lease.
 func nextToken(ctx context.Context, system *actor.ActorSystem, dir string) (token client.Token, err error) {
-	journal, err := durable.Open(dir, durable.Options{})
+	journal, err := durable.Open(dir, durable.Config{})
 	if err != nil {
 		log.Fatal(err)
 	}

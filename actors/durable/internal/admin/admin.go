@@ -202,7 +202,7 @@ func (a *Admin) doHere(ctx context.Context, action Action) error {
 		return nil
 	}
 	if a.cluster.Dialer == nil {
-		return errors.New("this is a single server; restart it with Options.Cluster listing all members, " +
+		return errors.New("this is a single server; restart it with Config.Cluster listing all members, " +
 			"start the others with the same list, and then add them")
 	}
 	if isSelf && (action.Kind == Replace || action.Kind == Remove) {

@@ -30,7 +30,7 @@ func (id EntryID) String() string {
 func mustSkip(skip []EntryID, id EntryID) (bool, error) {
 	i := slices.IndexFunc(skip, func(s EntryID) bool { return s.Index == id.Index })
 	if i >= 0 && skip[i] != id {
-		return false, fmt.Errorf("the checksum in Options.Skip is %08x, which does not match", skip[i].Checksum)
+		return false, fmt.Errorf("the checksum in Config.Skip is %08x, which does not match", skip[i].Checksum)
 	}
 	return i >= 0, nil
 }

@@ -132,7 +132,7 @@ func startCluster(t *testing.T) (members []*consoleServer) {
 	for i, l := range reserved {
 		l.Close()
 		cluster := &durable.Cluster{Members: addresses, Timeout: 2 * time.Second}
-		journal, err := durable.Open(t.TempDir(), durable.Options{Member: fmt.Sprint("locks-", i+1), Cluster: cluster})
+		journal, err := durable.Open(t.TempDir(), durable.Config{Member: fmt.Sprint("locks-", i+1), Cluster: cluster})
 		must(t, err)
 		members = append(members, startServer(t, journal, server.Config{Journal: journal}))
 	}
@@ -155,7 +155,7 @@ func startCluster(t *testing.T) (members []*consoleServer) {
 // and locks-3 without adding them. It returns locks-1.
 func startGrowingCluster(t *testing.T) *consoleServer {
 	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir()}
-	single, err := durable.Open(dirs[0], durable.Options{Member: "locks-1"})
+	single, err := durable.Open(dirs[0], durable.Config{Member: "locks-1"})
 	must(t, err)
 	startServer(t, single, server.Config{Journal: single}).stop()
 
@@ -164,7 +164,7 @@ func startGrowingCluster(t *testing.T) *consoleServer {
 	for i, l := range reserved {
 		l.Close()
 		cluster := &durable.Cluster{Members: addresses, Timeout: 2 * time.Second}
-		journal, err := durable.Open(dirs[i], durable.Options{Member: fmt.Sprint("locks-", i+1), Cluster: cluster})
+		journal, err := durable.Open(dirs[i], durable.Config{Member: fmt.Sprint("locks-", i+1), Cluster: cluster})
 		must(t, err)
 		servers = append(servers, startServer(t, journal, server.Config{Journal: journal}))
 	}

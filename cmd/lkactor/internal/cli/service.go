@@ -131,9 +131,9 @@ func loadCA(flag, file string) (*x509.CertPool, error) {
 func WithFlagNames(err error) error {
 	return errors.New(strings.NewReplacer(
 		"durable: ", "",
-		"Options.Member", "--id",
-		"Options.Cluster", "--cluster",
-		"Options.Skip", "--skip-entry",
+		"Config.Member", "--id",
+		"Config.Cluster", "--cluster",
+		"Config.Skip", "--skip-entry",
 		"Cluster.Listen", "--cluster-listen",
 		"Cluster.Timeout", "--election-timeout",
 		"Cluster.Members", "--cluster",

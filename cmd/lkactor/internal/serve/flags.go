@@ -152,9 +152,9 @@ func (s *serveFlags) validate(f *pflag.FlagSet) error {
 	return nil
 }
 
-// journalOptions is like journalFlags.options, but includes the flags that only serve has.
-func (s *serveFlags) journalOptions(files *reloader) (durable.Options, error) {
-	o, err := s.journal.options(files)
+// journalConfig is like journalFlags.config, but includes the flags that only serve has.
+func (s *serveFlags) journalConfig(files *reloader) (durable.Config, error) {
+	o, err := s.journal.config(files)
 	o.History = s.history
 	o.HistoryFileBytes = int64(s.historyFileSize)
 	o.HistoryMaxBytes = int64(s.historyMaxSize)

@@ -49,9 +49,9 @@ func (j *journalFlags) addFlags(f *pflag.FlagSet) {
 
 func (j *journalFlags) clustered() bool { return j.members != nil || j.join != "" }
 
-// options validates the flags and returns the journal's options. It registers the TLS files with
+// config validates the flags and returns the journal's Config. It registers the TLS files with
 // the reloader.
-func (j *journalFlags) options(files *reloader) (o durable.Options, err error) {
+func (j *journalFlags) config(files *reloader) (o durable.Config, err error) {
 	o.Member = j.id
 	useTLS := j.ca != "" || j.cert != "" || j.key != ""
 	switch {

@@ -52,7 +52,7 @@ is a number, the new floor must be higher.`,
 			return &cli.CodeError{Code: cli.ExitConfig, Err: err}
 		}
 		defer file.Close()
-		restored, err := durable.Restore(member.dir, file, lease.Token(setting), durable.Options{Member: member.id})
+		restored, err := durable.Restore(member.dir, file, lease.Token(setting), durable.Config{Member: member.id})
 		if err != nil {
 			return &cli.CodeError{Code: cli.ExitConfig, Err: fmt.Errorf("%s: %w", args[0], cli.WithFlagNames(err))}
 		}

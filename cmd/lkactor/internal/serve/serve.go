@@ -90,7 +90,7 @@ func (s *serveFlags) run(ctx context.Context, stdout io.Writer, log *serverLog) 
 	signal.Notify(hangups, syscall.SIGHUP)
 	files := new(reloader)
 	logger := log.Logger
-	options, err := s.journalOptions(files)
+	options, err := s.journalConfig(files)
 	if err != nil {
 		return err
 	}

@@ -83,7 +83,7 @@ func loadTLSFiles(t *testing.T) (*reloader, error) {
 		"--cluster-ca cluster.pem --cluster-cert a.pem --cluster-key a.key")
 	must(t, f.Parse(args))
 	files := new(reloader)
-	if _, err := s.journalOptions(files); err != nil {
+	if _, err := s.journalConfig(files); err != nil {
 		return nil, err
 	}
 	_, err := s.tlsConfig(files)

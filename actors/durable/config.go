@@ -17,7 +17,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/durable/internal/store"
 )
 
-// Defaults for [Options] and [Cluster].
+// Defaults for [Config] and [Cluster].
 const (
 	DefaultMember           = "a"
 	DefaultTimeout          = time.Second
@@ -28,8 +28,8 @@ const (
 // minTimeout is the lowest valid Cluster.Timeout.
 const minTimeout = 20 * time.Millisecond
 
-// Options configures a [Journal]. The zero value is a single server that opens no port.
-type Options struct {
+// Config configures a [Journal]. The zero value is a single server that opens no port.
+type Config struct {
 	// Member is this member's name. It cannot change once the directory exists.
 	Member string
 	// Cluster configures replication. It is nil for a single server.
@@ -57,7 +57,7 @@ type Options struct {
 	clockOffset time.Duration
 }
 
-// A Skip identifies a log entry for [Options.Skip]. The error of an engine that failed to apply an
+// A Skip identifies a log entry for [Config.Skip]. The error of an engine that failed to apply an
 // entry contains both numbers.
 type Skip struct {
 	Index    uint64
@@ -104,24 +104,24 @@ type Cluster struct {
 	intercept func(node.Network) node.Network
 }
 
-// withDefaults returns a validated copy of o with the defaults filled in.
-func (o Options) withDefaults() (Options, error) {
-	o.Member = cmp.Or(o.Member, DefaultMember)
-	o.HistoryMaxBytes = cmp.Or(o.HistoryMaxBytes, DefaultHistoryMaxBytes)
-	o.HistoryFileBytes = cmp.Or(o.HistoryFileBytes, DefaultHistoryFileBytes)
-	o.HistoryFileBytes = min(o.HistoryFileBytes, o.HistoryMaxBytes/2)
-	if o.Cluster == nil {
-		return o, nil
+// withDefaults returns a validated copy of config with the defaults filled in.
+func (config Config) withDefaults() (Config, error) {
+	config.Member = cmp.Or(config.Member, DefaultMember)
+	config.HistoryMaxBytes = cmp.Or(config.HistoryMaxBytes, DefaultHistoryMaxBytes)
+	config.HistoryFileBytes = cmp.Or(config.HistoryFileBytes, DefaultHistoryFileBytes)
+	config.HistoryFileBytes = min(config.HistoryFileBytes, config.HistoryMaxBytes/2)
+	if config.Cluster == nil {
+		return config, nil
 	}
 
-	c := *o.Cluster
-	c.Listen = cmp.Or(c.Listen, defaultListen(c.Members[o.Member]))
+	c := *config.Cluster
+	c.Listen = cmp.Or(c.Listen, defaultListen(c.Members[config.Member]))
 	c.Timeout = cmp.Or(c.Timeout, DefaultTimeout)
 	if c.network == nil {
 		c.network = peer.TCP{}
 	}
-	o.Cluster = &c
-	return o, c.validate(o.Member)
+	config.Cluster = &c
+	return config, c.validate(config.Member)
 }
 
 // defaultListen returns the address to bind for a member's address; see Cluster.Listen.
@@ -133,17 +133,17 @@ func defaultListen(address string) string {
 	return net.JoinHostPort("", port)
 }
 
-// checkDirectory returns an error if a member with these options must not start on a directory.
-func (o Options) checkDirectory(dir string, c *store.Contents) error {
+// checkDirectory returns an error if a member with this Config must not start on a directory.
+func (config Config) checkDirectory(dir string, c *store.Contents) error {
 	id := c.Identity
-	if id.ID != 0 && id.Name != o.Member {
-		return fmt.Errorf("%s belongs to member %q, not %q; set Options.Member or choose another directory",
-			dir, id.Name, o.Member)
+	if id.ID != 0 && id.Name != config.Member {
+		return fmt.Errorf("%s belongs to member %q, not %q; set Config.Member or choose another directory",
+			dir, id.Name, config.Member)
 	}
-	if o.Cluster == nil && c.HasCluster() && !c.IsAlone() {
-		return fmt.Errorf("%s belongs to a member of a cluster; set Options.Cluster", dir)
+	if config.Cluster == nil && c.HasCluster() && !c.IsAlone() {
+		return fmt.Errorf("%s belongs to a member of a cluster; set Config.Cluster", dir)
 	}
-	listsOnlyItself := o.Cluster != nil && len(o.Cluster.Members) == 1 && !o.Cluster.Join
+	listsOnlyItself := config.Cluster != nil && len(config.Cluster.Members) == 1 && !config.Cluster.Join
 	if listsOnlyItself && !c.HasCluster() {
 		return fmt.Errorf("%s: %w", dir, errEmptyAndAlone)
 	}
