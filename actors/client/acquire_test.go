@@ -63,7 +63,7 @@ func TestLongWaitIsLogged(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var log logtest.Buffer
 				engine := startEngineOn(t, newSystem(), actors.Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
-				others := newClient(t, direct(engine).RoundTrip)
+				others := newClient(t, transportOf(engine).RoundTrip)
 				c := engine.Client()
 				defer c.Close()
 
@@ -103,7 +103,7 @@ func TestAcquireTimeoutNamesHolder(t *testing.T) {
 
 func TestAbandonedGrantIsCanceled(t *testing.T) {
 	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
-		link, remote := newLink(t, direct(engine))
+		link, remote := newLink(t, transportOf(engine))
 		s := open(t, remote, "a")
 		link.dropResponses.Store(true)
 		_, err := s.Acquire(timeout(t, time.Second), "L", client.MinHold(time.Hour))
@@ -114,7 +114,7 @@ func TestAbandonedGrantIsCanceled(t *testing.T) {
 
 func TestAcquireWaitsForUnacknowledgedRelease(t *testing.T) {
 	inBubble(t, func(t *testing.T, engine *actors.Engine, _ *client.Client) {
-		link, remote := newLink(t, direct(engine))
+		link, remote := newLink(t, transportOf(engine))
 		s := open(t, remote, "a")
 		l := acquire(t, s, "L")
 		link.dropRequests.Store(true)
@@ -138,11 +138,11 @@ func TestRetryThatExpiresHolderIsGranted(t *testing.T) {
 			if req.GetAcquire() != nil {
 				attempt := attempts.Add(1)
 				if attempt == 1 {
-					return direct(engine).RoundTrip(timeout(t, time.Millisecond), req)
+					return transportOf(engine).RoundTrip(timeout(t, time.Millisecond), req)
 				}
 				time.Sleep(time.Until(expiry))
 			}
-			return direct(engine).RoundTrip(ctx, req)
+			return transportOf(engine).RoundTrip(ctx, req)
 		})
 		l := acquire(t, open(t, remote, "b"), "L")
 		wantEqual(t, "token", l.Token(), 2)
@@ -153,7 +153,7 @@ func TestRetryThatExpiresHolderIsGranted(t *testing.T) {
 
 func TestKeepAliveRevealsLostGrant(t *testing.T) {
 	inBubble(t, func(t *testing.T, engine *actors.Engine, _ *client.Client) {
-		link, remote := newLink(t, direct(engine))
+		link, remote := newLink(t, transportOf(engine))
 		s := open(t, remote, "a", client.SessionTTL(time.Minute))
 		start := time.Now()
 		link.dropResponses.Store(true)
@@ -168,7 +168,7 @@ func TestSlowResponseCountsFromSendTime(t *testing.T) {
 		const latency = 3 * time.Second // longer than the retry interval
 		slow := newClient(t, func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
 			defer sleep(ctx, latency)
-			return direct(engine).RoundTrip(ctx, req)
+			return transportOf(engine).RoundTrip(ctx, req)
 		})
 		s := open(t, slow, "a")
 		sent := time.Now()
@@ -420,7 +420,7 @@ func TestDisplacedPollCausesNoLoop(t *testing.T) {
 		s := open(t, newClient(t, spy.RoundTrip), "a", client.SessionTTL(time.Hour))
 		spy.next("acquire", func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
 			time.Sleep(4 * time.Second)
-			return direct(spy.engine).RoundTrip(ctx, req)
+			return transportOf(spy.engine).RoundTrip(ctx, req)
 		})
 		startAcquire(t.Context(), s, "L")
 		time.Sleep(50 * time.Second)

@@ -46,10 +46,10 @@ func TestN3_CloseReportsNoLossWithoutProof(t *testing.T) {
 			inBubble(t, func(t *testing.T, engine *actors.Engine, _ *client.Client) {
 				c := newClient(t, func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
 					if req.GetCloseSession() == nil {
-						return direct(engine).RoundTrip(ctx, req)
+						return transportOf(engine).RoundTrip(ctx, req)
 					}
 					send := func() *pb.Response {
-						resp, _ := direct(engine).RoundTrip(ctx, req)
+						resp, _ := transportOf(engine).RoundTrip(ctx, req)
 						return resp
 					}
 					return sendClose(send), nil
@@ -91,7 +91,7 @@ func startSlowJob(t *testing.T, s *client.Session, stopTime time.Duration) <-cha
 func TestCloseWaitsForRunningFunction(t *testing.T) {
 	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
 		const stopTime = 4 * time.Second
-		closing := newClient(t, direct(engine).RoundTrip)
+		closing := newClient(t, transportOf(engine).RoundTrip)
 		// The TTL is shorter than the wait, so the keepalives have to continue.
 		s := open(t, closing, "a", client.SessionTTL(time.Second))
 		result := startSlowJob(t, s, stopTime)
@@ -109,7 +109,7 @@ func TestCloseWaitsForRunningFunction(t *testing.T) {
 
 func TestCloseLeavesSessionOfStuckFunctionToExpire(t *testing.T) {
 	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
-		closing := newClient(t, direct(engine).RoundTrip)
+		closing := newClient(t, transportOf(engine).RoundTrip)
 		result := startSlowJob(t, open(t, closing, "a"), time.Hour)
 		wantMessage(t, closing.Close(), "still running")
 		wantLock(t, c, "L", "a")
@@ -138,7 +138,7 @@ func TestCloseCancelsFunctionWithoutLeases(t *testing.T) {
 
 func TestDetachedSessionLivesOnInAnotherClient(t *testing.T) {
 	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
-		first := newClient(t, direct(engine).RoundTrip)
+		first := newClient(t, transportOf(engine).RoundTrip)
 		s := open(t, first, "a")
 		l := acquire(t, s, "L")
 		unsupported.Detach(s)
@@ -172,7 +172,7 @@ func TestCloseReportsRevocationThatCameAfterTheContextEnded(t *testing.T) {
 
 func TestConcurrentClosesWaitForWithLock(t *testing.T) {
 	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
-		closing := newClient(t, direct(engine).RoundTrip)
+		closing := newClient(t, transportOf(engine).RoundTrip)
 		go closing.WithLock(t.Context(), "L", func(ctx context.Context, _ *client.Lease) error {
 			<-ctx.Done()
 			time.Sleep(time.Second)

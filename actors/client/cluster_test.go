@@ -60,7 +60,7 @@ func startCluster(t *testing.T) *cluster {
 
 // RoundTrip sends a request to the latest leader.
 func (c *cluster) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Response, error) {
-	return direct(c.leader.Load().engine).RoundTrip(ctx, req)
+	return transportOf(c.leader.Load().engine).RoundTrip(ctx, req)
 }
 
 // stall keeps the leader from committing until it is deposed.
@@ -203,7 +203,7 @@ func TestWatchContinuesAcrossLeaderChange(t *testing.T) {
 func TestEmbeddedClientWorksOnAFollower(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := startCluster(t)
-		c := newClient(t, direct(cluster.members[0].engine).RoundTrip)
+		c := newClient(t, transportOf(cluster.members[0].engine).RoundTrip)
 		s := open(t, c, "a")
 		l := acquire(t, s, "A")
 		cluster.depose(false)
@@ -229,7 +229,7 @@ func TestEmbeddedClientWaitsForALeader(t *testing.T) {
 	for _, next := range []int{0, 1} { // the client's own member, and another
 		synctest.Test(t, func(t *testing.T) {
 			cluster := startCluster(t)
-			c := newClient(t, direct(cluster.members[0].engine).RoundTrip)
+			c := newClient(t, transportOf(cluster.members[0].engine).RoundTrip)
 			s := open(t, c, "a")
 			l := acquire(t, s, "A")
 			cluster.depose(false)

@@ -78,7 +78,7 @@ func dialNewServer(t testing.TB) *client.Client {
 
 func TestEmbeddedAndDialedClientsAgree(t *testing.T) {
 	engine := startEngine(t)
-	embedded := exerciseAPI(t, newClient(t, direct(engine).RoundTrip))
+	embedded := exerciseAPI(t, newClient(t, transportOf(engine).RoundTrip))
 	for i, dialed := range exerciseAPI(t, dialNewServer(t)) {
 		wantEqual(t, "error of the dialed client", dialed, embedded[i])
 	}

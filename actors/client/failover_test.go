@@ -239,7 +239,7 @@ func TestOverloadIsRetried(t *testing.T) {
 			if remaining >= 0 {
 				return limit.Response(), nil
 			}
-			return direct(engine).RoundTrip(ctx, req)
+			return transportOf(engine).RoundTrip(ctx, req)
 		})
 		s := open(t, c, "a")
 		rejections.Store(3)
@@ -269,7 +269,7 @@ func TestRefusedSessionWaitsLongerEachTime(t *testing.T) {
 					return overloaded.Response(), nil
 				}
 			}
-			return direct(engine).RoundTrip(ctx, req)
+			return transportOf(engine).RoundTrip(ctx, req)
 		})
 		open(t, c, "a")
 		for i, seconds := range []time.Duration{1, 2, 4, 4, 4} {
@@ -291,7 +291,7 @@ func TestKeepAlivesInProgressAreLimited(t *testing.T) {
 				sent.Add(1)
 				sleep(ctx, time.Second)
 			}
-			return direct(engine).RoundTrip(ctx, req)
+			return transportOf(engine).RoundTrip(ctx, req)
 		})
 		for range sessions {
 			open(t, c, "job")

@@ -155,7 +155,7 @@ func TestWithLockStartsOver(t *testing.T) {
 	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
 		a := open(t, c, "a")
 		l := acquire(t, a, "L")
-		link, remote := newLink(t, direct(engine))
+		link, remote := newLink(t, transportOf(engine))
 		result := make(chan error)
 		go func() {
 			fail := func(context.Context, *client.Lease) error { return io.EOF }
@@ -176,11 +176,11 @@ func TestWithLockStartsOver(t *testing.T) {
 func TestWithLockStopsAfterRevocation(t *testing.T) {
 	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
 		remote := newClient(t, func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
-			resp, err := direct(engine).RoundTrip(ctx, req)
+			resp, err := transportOf(engine).RoundTrip(ctx, req)
 			if resp.GetAcquire().GetLease().GetToken() == 1 { // revoke the lease before its grant arrives
 				_, err := c.Revoke(ctx, "L", 1, false)
 				check(t, err)
-				return direct(engine).RoundTrip(ctx, req)
+				return transportOf(engine).RoundTrip(ctx, req)
 			}
 			return resp, err
 		})
@@ -197,7 +197,7 @@ func TestTransactRetriesWhenRenewSeesDeadlockFirst(t *testing.T) {
 		acquire(t, older, "B")
 		var held *client.Lease
 		remote := newClient(t, func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
-			resp, err := direct(engine).RoundTrip(ctx, req)
+			resp, err := transportOf(engine).RoundTrip(ctx, req)
 			if resp.GetAcquire().GetStatus() == pb.AcquireStatus_ACQUIRE_STATUS_DEADLOCK {
 				wantError(t, held.Renew(t.Context(), time.Second), client.ErrDeadlock)
 				<-ctx.Done()
@@ -229,12 +229,12 @@ func TestRenewReportsRevocationWithoutKeepAlives(t *testing.T) {
 				<-ctx.Done()
 				return nil, ctx.Err()
 			}
-			return direct(engine).RoundTrip(ctx, req)
+			return transportOf(engine).RoundTrip(ctx, req)
 		})
 		holder := open(t, remote, "holder", client.SessionTTL(time.Hour))
 		l := acquire(t, holder, "L", client.TTL(time.Hour))
 		revoke := &pb.RevokeRequest{Lock: "L", Token: int64(l.Token())}
-		_, err := direct(engine).RoundTrip(t.Context(), &pb.Request{Op: &pb.Request_Revoke{Revoke: revoke}})
+		_, err := transportOf(engine).RoundTrip(t.Context(), &pb.Request{Op: &pb.Request_Revoke{Revoke: revoke}})
 		check(t, err)
 
 		err = l.Renew(timeout(t, time.Second), time.Hour)
@@ -319,7 +319,7 @@ func TestGroupStopsAllLeasesAndReleasesInReverse(t *testing.T) {
 		g := acquireAll(t, open(t, spy.client, "a"), "A B C", client.MinHold(time.Hour))
 		spy.on("release", func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
 			wantError(t, g.Lease("A").Context().Err(), context.Canceled)
-			return direct(spy.engine).RoundTrip(ctx, req)
+			return transportOf(spy.engine).RoundTrip(ctx, req)
 		})
 		check(t, g.Release(t.Context()))
 		wantEndings(t, c, "C CAUSE_RELEASED", "B CAUSE_RELEASED", "A CAUSE_RELEASED")

@@ -120,8 +120,8 @@ func startEngineOn(t testing.TB, system *actor.ActorSystem, cfg actors.Config) *
 	return engine
 }
 
-// direct returns the transport of engine.Client.
-func direct(engine *actors.Engine) client.Transport { return opaque.Open(engine) }
+// transportOf returns the transport of engine.Client.
+func transportOf(engine *actors.Engine) client.Transport { return opaque.Open(engine) }
 
 func eventually(t testing.TB, what string, cond func() bool) {
 	t.Helper()
@@ -138,7 +138,7 @@ func eventually(t testing.TB, what string, cond func() bool) {
 func inBubble(t *testing.T, test func(*testing.T, *actors.Engine, *client.Client)) {
 	synctest.Test(t, func(t *testing.T) {
 		engine := startEngine(t)
-		test(t, engine, newClient(t, direct(engine).RoundTrip))
+		test(t, engine, newClient(t, transportOf(engine).RoundTrip))
 	})
 }
 

@@ -88,7 +88,7 @@ func TestWatchMissesNothingIfAResponseIsLost(t *testing.T) {
 	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
 		s := open(t, c, "a")
 		time.AfterFunc(time.Second, func() { acquire(t, s, "L") })
-		spy.next("list_events", direct(spy.engine).RoundTrip, spy.loseResponse)
+		spy.next("list_events", transportOf(spy.engine).RoundTrip, spy.loseResponse)
 		wantEqual(t, "grants", watchGrants(t, spy.client, nil), "[L]")
 		// The first poll is not parked. The others are parked for 10 s, and retried 2 s later.
 		spy.wantSent(t, "list_events", "[0s 0s 12s 12s 22s 32s 42s 52s]")

@@ -30,7 +30,7 @@ func TestKeepAliveExtendsLease(t *testing.T) {
 
 func TestShortLeaseAfterLongLeaseExpiresOnTime(t *testing.T) {
 	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
-		link, remote := newLink(t, direct(engine))
+		link, remote := newLink(t, transportOf(engine))
 		s := open(t, remote, "a", client.SessionTTL(time.Hour))
 		earlier := acquire(t, s, "L", client.TTL(time.Hour))
 		check(t, earlier.Release(t.Context()))
@@ -63,7 +63,7 @@ func TestRenewDuringAnotherAcquire(t *testing.T) {
 
 func TestExpiredLeaseIsReleasedIfSessionSurvives(t *testing.T) {
 	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
-		link, remote := newLink(t, direct(engine))
+		link, remote := newLink(t, transportOf(engine))
 		s := open(t, remote, "a")
 		l := acquire(t, s, "L")
 		link.dropResponses.Store(true)
@@ -86,7 +86,7 @@ func TestOldKeepAliveResponseDoesNotEndNewLease(t *testing.T) {
 			if req.GetKeepAlive() != nil {
 				defer sleep(ctx, time.Second)
 			}
-			return direct(engine).RoundTrip(ctx, req)
+			return transportOf(engine).RoundTrip(ctx, req)
 		})
 		s := open(t, slow, "a")
 		time.Sleep(defaultTTL/3 + time.Second/2)
@@ -142,7 +142,7 @@ func TestExpiryNamesItsCause(t *testing.T) {
 				if req.GetKeepAlive() != nil {
 					return nil, failure
 				}
-				return direct(engine).RoundTrip(ctx, req)
+				return transportOf(engine).RoundTrip(ctx, req)
 			})
 			l := acquire(t, open(t, c, "a"), "L")
 			<-l.Context().Done()
@@ -158,7 +158,7 @@ func TestExpiryNamesItsCause(t *testing.T) {
 
 func TestExpireExplainsAGapThatHasEnded(t *testing.T) {
 	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
-		link, remote := newLink(t, direct(engine))
+		link, remote := newLink(t, transportOf(engine))
 		s := open(t, remote, "a")
 		l := acquire(t, s, "L")
 		link.dropRequests.Store(true)
@@ -290,7 +290,7 @@ func TestReleaseIsNoLoss(t *testing.T) {
 		l := acquire(t, s, "L")
 		spy.on("release", func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
 			wantError(t, l.Context().Err(), context.Canceled) // before the lock passes on
-			return direct(spy.engine).RoundTrip(ctx, req)
+			return transportOf(spy.engine).RoundTrip(ctx, req)
 		})
 		check(t, l.Release(t.Context()))
 		unsupported.Expire(l)

@@ -21,7 +21,7 @@ func TestNestedWithLockFailsAtOnce(t *testing.T) {
 			wantError(t, c.WithLock(ctx, "A", doNothing, client.NoWait()), client.ErrAlreadyHeld, client.ErrLocked)
 			return c.WithLock(ctx, "B", func(ctx context.Context, b *client.Lease) error {
 				wantError(t, c.WithLock(b.Context(), "A", doNothing), client.ErrAlreadyHeld)
-				err := newClient(t, direct(engine).RoundTrip).WithLock(ctx, "A", doNothing)
+				err := newClient(t, transportOf(engine).RoundTrip).WithLock(ctx, "A", doNothing)
 				wantMessage(t, err, "already held by an enclosing call.* not reentrant")
 				wantEqual(t, "matches ErrLocked", errors.Is(err, client.ErrLocked), false)
 				return nil
@@ -53,7 +53,7 @@ func TestParentProcessIsFoundAmongManyHolders(t *testing.T) {
 			acquire(t, parent, "L", client.Shared())
 		}
 		t.Setenv(pb.SessionsVariable, "ended "+parent.ID())
-		child := newClient(t, direct(engine).RoundTrip)
+		child := newClient(t, transportOf(engine).RoundTrip)
 		err := child.WithLock(timeout(t, time.Hour), "L", doNothing)
 		wantMessage(t, err, `already held by a parent 'lkactor run'.*upgraded: give the parent --lock "L"`)
 	})

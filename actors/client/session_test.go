@@ -16,7 +16,7 @@ import (
 
 func TestOnlyServiceExpiresSession(t *testing.T) {
 	inBubble(t, func(t *testing.T, engine *actors.Engine, _ *client.Client) {
-		link, remote := newLink(t, direct(engine))
+		link, remote := newLink(t, transportOf(engine))
 		s := open(t, remote, "a")
 		link.dropRequests.Store(true)
 		time.Sleep(10 * defaultTTL)
@@ -44,7 +44,7 @@ func TestLeaseContextOfOtherSessionDoesNotEndSession(t *testing.T) {
 
 func TestCloseCancelsLeasesFirstAndIsBounded(t *testing.T) {
 	inBubble(t, func(t *testing.T, engine *actors.Engine, _ *client.Client) {
-		link, remote := newLink(t, direct(engine))
+		link, remote := newLink(t, transportOf(engine))
 		s := open(t, remote, "a")
 		l := acquire(t, s, "L")
 		start := time.Now()
@@ -60,7 +60,7 @@ func TestCloseCancelsLeasesFirstAndIsBounded(t *testing.T) {
 
 func TestCloseLeavesMinHoldOnlyForDeliveredLeases(t *testing.T) {
 	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
-		link, remote := newLink(t, direct(engine))
+		link, remote := newLink(t, transportOf(engine))
 		s := open(t, remote, "a")
 		acquire(t, s, "used", client.MinHold(time.Hour))
 		link.dropResponses.Store(true)

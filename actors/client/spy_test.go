@@ -57,7 +57,7 @@ func (s *spy) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Response, err
 	handle := s.handlers[op]
 	s.mu.Unlock()
 	if handle == nil {
-		handle = direct(s.engine).RoundTrip
+		handle = transportOf(s.engine).RoundTrip
 	}
 	return handle(ctx, req)
 }
@@ -102,14 +102,14 @@ func loseRequest(ctx context.Context, _ *pb.Request) (*pb.Response, error) {
 }
 
 func (s *spy) loseResponse(ctx context.Context, req *pb.Request) (*pb.Response, error) {
-	_, _ = direct(s.engine).RoundTrip(ctx, req)
+	_, _ = transportOf(s.engine).RoundTrip(ctx, req)
 	return loseRequest(ctx, req)
 }
 
 func (s *spy) delayResponse(d time.Duration) transportFunc {
 	return func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
 		defer sleep(ctx, d)
-		return direct(s.engine).RoundTrip(ctx, req)
+		return transportOf(s.engine).RoundTrip(ctx, req)
 	}
 }
 

@@ -154,16 +154,16 @@ func (s *serveFlags) validate(f *pflag.FlagSet) error {
 
 // journalConfig is like journalFlags.config, but includes the flags that only serve has.
 func (s *serveFlags) journalConfig(files *reloader) (durable.Config, error) {
-	o, err := s.journal.config(files)
-	o.History = s.history
-	o.HistoryFileBytes = int64(s.historyFileSize)
-	o.HistoryMaxBytes = int64(s.historyMaxSize)
-	o.Skip = s.skip
-	if c := o.Cluster; c != nil {
+	config, err := s.journal.config(files)
+	config.History = s.history
+	config.HistoryFileBytes = int64(s.historyFileSize)
+	config.HistoryMaxBytes = int64(s.historyMaxSize)
+	config.Skip = s.skip
+	if c := config.Cluster; c != nil {
 		c.Listen = s.clusterListen
 		c.Timeout = s.electionTimeout
 	}
-	return o, err
+	return config, err
 }
 
 // A byteSize is a flag value such as 64MiB.

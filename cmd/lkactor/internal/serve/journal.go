@@ -51,40 +51,42 @@ func (j *journalFlags) clustered() bool { return j.members != nil || j.join != "
 
 // config validates the flags and returns the journal's Config. It registers the TLS files with
 // the reloader.
-func (j *journalFlags) config(files *reloader) (o durable.Config, err error) {
-	o.Member = j.id
+func (j *journalFlags) config(files *reloader) (config durable.Config, err error) {
+	config.Member = j.id
 	useTLS := j.ca != "" || j.cert != "" || j.key != ""
 	switch {
 	case j.join != "" && j.members != nil:
-		return o, cli.Exitf(cli.ExitUsage, "use --cluster for an initial member or --join for a later one, not both")
+		return config, cli.Exitf(cli.ExitUsage,
+			"use --cluster for an initial member or --join for a later one, not both")
 	case j.join != "":
-		o.Cluster = &durable.Cluster{Members: map[string]string{j.id: j.join}, Join: true}
+		config.Cluster = &durable.Cluster{Members: map[string]string{j.id: j.join}, Join: true}
 	case j.members != nil:
-		o.Cluster = &durable.Cluster{Members: j.members}
+		config.Cluster = &durable.Cluster{Members: j.members}
 	case useTLS:
-		return o, cli.Exitf(cli.ExitUsage, "--cluster-ca, --cluster-cert and --cluster-key require --cluster or --join")
+		return config, cli.Exitf(cli.ExitUsage,
+			"--cluster-ca, --cluster-cert and --cluster-key require --cluster or --join")
 	}
 	if !useTLS {
-		return o, nil
+		return config, nil
 	}
 
 	const flags = "--cluster-ca, --cluster-cert and --cluster-key"
 	if j.ca == "" || j.cert == "" || j.key == "" {
-		return o, cli.Exitf(cli.ExitUsage, "%s must be used together", flags)
+		return config, cli.Exitf(cli.ExitUsage, "%s must be used together", flags)
 	}
-	address := o.Cluster.Members[j.id]
-	o.Cluster.TLS, err = watchFiles(files, flags, func(contents [][]byte) (*tls.Config, error) {
+	address := config.Cluster.Members[j.id]
+	config.Cluster.TLS, err = watchFiles(files, flags, func(contents [][]byte) (*tls.Config, error) {
 		ca := certs.File{Path: j.ca, Data: contents[0]}
 		cert := certs.File{Path: j.cert, Data: contents[1]}
 		key := certs.File{Path: j.key, Data: contents[2]}
-		config, err := parseClusterTLS(ca, cert, key, j.id, address)
+		tlsConfig, err := parseClusterTLS(ca, cert, key, j.id, address)
 		if err != nil {
 			return nil, err
 		}
 		err = files.authorities.setCluster(ca.Data)
-		return config, err
+		return tlsConfig, err
 	}, j.ca, j.cert, j.key)
-	return o, err
+	return config, err
 }
 
 // A skipList is the value of --skip-entry.

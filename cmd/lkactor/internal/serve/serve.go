@@ -90,7 +90,7 @@ func (s *serveFlags) run(ctx context.Context, stdout io.Writer, log *serverLog) 
 	signal.Notify(hangups, syscall.SIGHUP)
 	files := new(reloader)
 	logger := log.Logger
-	options, err := s.journalConfig(files)
+	journalConfig, err := s.journalConfig(files)
 	if err != nil {
 		return err
 	}
@@ -144,7 +144,7 @@ func (s *serveFlags) run(ctx context.Context, stdout io.Writer, log *serverLog) 
 	storage := "memory only"
 	if !s.memory {
 		var journal *durable.Journal
-		journal, err = durable.Open(s.journal.dir, options)
+		journal, err = durable.Open(s.journal.dir, journalConfig)
 		if err != nil {
 			return &cli.CodeError{Code: cli.ExitConfig, Err: cli.WithFlagNames(err)}
 		}
