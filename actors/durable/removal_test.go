@@ -20,7 +20,7 @@ func (c *cluster) restartEmpty(name string) *testMember {
 func TestRemovedNameCannotBeAddedAgain(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
+		c := newCluster(t, Config{})
 		a := c.lead("a")
 		must(t, a.RemoveMember(t.Context(), "c"))
 		refused := c.restartEmpty("c")
@@ -42,7 +42,7 @@ func TestRemovedNameCannotBeAddedAgain(t *testing.T) {
 func TestRemovalOvertakesAReplacement(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
+		c := newCluster(t, Config{})
 		a := c.lead("a")
 		c.dir = tempDir(t)
 		c.addresses["c"] = address("z")
@@ -65,7 +65,7 @@ func TestRemovalOvertakesAReplacement(t *testing.T) {
 func TestReplacedDirectoryCannotBeAddedAgain(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Options{})
+		c := newCluster(t, Config{})
 		a := c.lead("a")
 		c.dir = tempDir(t)
 		c.addresses["c"] = address("z")
