@@ -9,7 +9,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/logtest"
+	"github.com/leasekeeper/lkactor/actors/internal/logtest"
 )
 
 func TestLogCountsTheDeadlockedHoldersOfASemaphore(t *testing.T) {

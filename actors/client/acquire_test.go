@@ -16,7 +16,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/logtest"
+	"github.com/leasekeeper/lkactor/actors/internal/logtest"
 	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )

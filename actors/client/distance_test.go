@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/leasekeeper/lkactor/actors/logtest"
+	"github.com/leasekeeper/lkactor/actors/internal/logtest"
 )
 
 // nameMembers replaces the endpoints with names. The returned function sets how long a lookup takes

@@ -36,10 +36,10 @@ var (
 	// ErrClosed means that the session or client was closed.
 	ErrClosed = errors.New("session or client closed")
 	// ErrStaleToken means that the store has accepted a higher token for the lock. It is the same
-	// error as fence.ErrStale, so one check covers the built-in store and your own.
+	// error as fence.ErrStaleToken, so one check covers the built-in store and your own.
 	ErrStaleToken error = lease.StaleToken
-	// ErrOutcomeUnknown means that a Write or Delete may have taken effect, or may still do so. It
-	// is the same error as fence.ErrOutcomeUnknown.
+	// ErrOutcomeUnknown means that a Write, a Delete or a cluster action of package durable may
+	// have taken effect, or may still do so. It is the same error as fence.ErrOutcomeUnknown.
 	ErrOutcomeUnknown = lease.ErrOutcomeUnknown
 	// ErrInvalidArgument means that a request or Config is malformed. Nothing has changed.
 	ErrInvalidArgument = errors.New("invalid argument")

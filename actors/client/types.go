@@ -116,14 +116,11 @@ type Error = pb.Error
 // test for with [errors.Is]. The constants are for the other cases.
 type Reason = pb.Reason
 
-// Reasons that have no error variable, or that package durable also returns.
+// Reasons that have no error variable.
 const (
 	// ReasonNotLogged means that the request had no effect, for example because there is no leader.
 	// It is always safe to retry.
 	ReasonNotLogged Reason = pb.Reason_REASON_NOT_LOGGED
-	// ReasonOutcomeUnknown means that the request may have taken effect, or may still do so. The
-	// errors of a Client then match [ErrOutcomeUnknown], but those of package durable do not.
-	ReasonOutcomeUnknown Reason = pb.Reason_REASON_OUTCOME_UNKNOWN
 	// ReasonRevisionOutOfRange means that the service does not have the events that [Client.Watch]
 	// must yield next.
 	ReasonRevisionOutOfRange Reason = pb.Reason_REASON_REVISION_OUT_OF_RANGE

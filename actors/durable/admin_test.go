@@ -22,6 +22,7 @@ import (
 	"github.com/google/uuid"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/join"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/node"
@@ -33,6 +34,9 @@ func wantReason(t *testing.T, what string, err error, want pb.Reason) {
 	t.Helper()
 	if detail, _ := errors.AsType[*pb.Error](err); detail.GetReason() != want {
 		t.Errorf("%s: got %v, want %v", what, err, want)
+	}
+	if unknown := want == pb.Reason_REASON_OUTCOME_UNKNOWN; errors.Is(err, client.ErrOutcomeUnknown) != unknown {
+		t.Errorf("%s: %v matches ErrOutcomeUnknown: got %t, want %t", what, err, !unknown, unknown)
 	}
 }
 

@@ -30,7 +30,8 @@ const minTimeout = 20 * time.Millisecond
 
 // Config configures a [Journal]. The zero value is a single server that opens no port.
 type Config struct {
-	// Member is this member's name. It cannot change once the directory exists.
+	// Member is this member's name. It cannot change once the directory exists. The default is
+	// [DefaultMember].
 	Member string
 	// Cluster configures replication. It is nil for a single server.
 	Cluster *Cluster

@@ -6,6 +6,7 @@ import (
 	"syscall"
 
 	"github.com/leasekeeper/lkactor/actors/durable/internal/store"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -35,9 +36,14 @@ func withRecoveryHint(err error) error {
 	return err
 }
 
-// wrap prefixes a non-nil error with the package and the operation.
+// wrap prefixes a non-nil error with the package and the operation. If the operation's outcome is
+// unknown, the result matches client.ErrOutcomeUnknown.
 func wrap(err *error, format string, args ...any) {
-	if *err != nil {
-		*err = fmt.Errorf("durable: %s: %w", fmt.Sprintf(format, args...), *err)
+	if *err == nil {
+		return
 	}
+	if detail, _ := errors.AsType[*pb.Error](*err); detail.GetReason() == pb.Reason_REASON_OUTCOME_UNKNOWN {
+		*err = fmt.Errorf("%w: %w", lease.ErrOutcomeUnknown, *err)
+	}
+	*err = fmt.Errorf("durable: %s: %w", fmt.Sprintf(format, args...), *err)
 }

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/leasekeeper/lkactor/actors/logtest"
+	"github.com/leasekeeper/lkactor/actors/internal/logtest"
 )
 
 // delayDNS makes every lookup take some time.

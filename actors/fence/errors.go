@@ -10,9 +10,10 @@ import (
 
 // Errors of all stores. Test for them with errors.Is.
 var (
-	// ErrStale means that the store has accepted a higher token. The caller must stop and not
-	// retry. The error is a *[StaleError], which has both tokens.
-	ErrStale error = lease.StaleToken
+	// ErrStaleToken means that the store has accepted a higher token. The caller must stop and not
+	// retry. The stores return a *[StaleTokenError], which has both tokens. ErrStaleToken is the
+	// same error as client.ErrStaleToken.
+	ErrStaleToken error = lease.StaleToken
 
 	// ErrInvalid means that a name or token is invalid. Nothing was written.
 	ErrInvalid error = lease.InvalidArguments
@@ -27,8 +28,8 @@ var (
 	ErrOutcomeUnknown = lease.ErrOutcomeUnknown
 )
 
-// A StaleError reports a write that was rejected for its token. It matches [ErrStale].
-type StaleError struct {
+// A StaleTokenError reports a write that was rejected for its token. It matches [ErrStaleToken].
+type StaleTokenError struct {
 	Scope    string
 	Token    Token // the token of the rejected write
 	Accepted Token // the highest token accepted in the scope
@@ -41,16 +42,16 @@ const lostStateRatio = 10
 
 // Error returns a message with the scope and both tokens. If they are far apart, it adds that the
 // lock service may have lost its state.
-func (e *StaleError) Error() string {
-	message := fmt.Sprintf("%v %d: the store has accepted token %d for %q", ErrStale, e.Token, e.Accepted, e.Scope)
+func (e *StaleTokenError) Error() string {
+	message := fmt.Sprintf("%v %d: the store has accepted token %d for %q", ErrStaleToken, e.Token, e.Accepted, e.Scope)
 	if e.Token <= e.Accepted/lostStateRatio {
 		message += "; if new jobs fail too, the lock service may have lost its state"
 	}
 	return message
 }
 
-// Unwrap returns [ErrStale].
-func (e *StaleError) Unwrap() error { return ErrStale }
+// Unwrap returns [ErrStaleToken].
+func (e *StaleTokenError) Unwrap() error { return ErrStaleToken }
 
 // MaxNameBytes is the maximum length of a scope or key. Names of this length fit in an index in
 // every supported database.

@@ -46,14 +46,14 @@ func TestO6_ValidateWrite(t *testing.T) {
 }
 
 func TestStaleErrorMatchesTheClientsError(t *testing.T) {
-	if !errors.Is(&StaleError{}, client.ErrStaleToken) {
-		t.Error("a StaleError does not match client.ErrStaleToken")
+	if !errors.Is(&StaleTokenError{}, client.ErrStaleToken) {
+		t.Error("a StaleTokenError does not match client.ErrStaleToken")
 	}
 }
 
 func TestStaleErrorMessage(t *testing.T) {
 	const hint = "; if new jobs fail too, the lock service may have lost its state"
-	for err, want := range map[StaleError]string{
+	for err, want := range map[StaleTokenError]string{
 		{"L", 1, 2}:       `stale token 1: the store has accepted token 2 for "L"`,
 		{"L", 1, 9}:       `stale token 1: the store has accepted token 9 for "L"`,
 		{"L", 1, 10}:      `stale token 1: the store has accepted token 10 for "L"` + hint,

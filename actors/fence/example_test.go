@@ -19,7 +19,7 @@ func Example() {
 		log.Fatal(err)
 	}
 	err := store.Write(ctx, "exports/daily", "total", "from A", 1)
-	if stale, ok := errors.AsType[*fence.StaleError](err); ok {
+	if stale, ok := errors.AsType[*fence.StaleTokenError](err); ok {
 		fmt.Println("rejected token", stale.Token, "after token", stale.Accepted)
 	}
 

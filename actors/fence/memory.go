@@ -34,7 +34,7 @@ func (m *Memory) Write(ctx context.Context, scope, key, value string, token Toke
 		m.scopes[strings.Clone(scope)] = c
 	}
 	if !c.Write(key, value, token) {
-		return &StaleError{Scope: scope, Token: token, Accepted: c.Accepted()}
+		return &StaleTokenError{Scope: scope, Token: token, Accepted: c.Accepted()}
 	}
 	return nil
 }

@@ -152,12 +152,12 @@ func (s *fakeStore) Write(ctx context.Context, scope, key, value string, token f
 			s.values[valueAt] = value
 		case "records a stale token":
 			s.tokens[tokenAt] = token
-		case "returns a bare ErrStale":
-			return fence.ErrStale
+		case "returns a bare ErrStaleToken":
+			return fence.ErrStaleToken
 		case "reports the wrong token":
 			accepted--
 		}
-		return &fence.StaleError{Scope: scope, Token: token, Accepted: accepted}
+		return &fence.StaleTokenError{Scope: scope, Token: token, Accepted: accepted}
 	}
 
 	switch {
@@ -199,7 +199,7 @@ func (s *fakeStore) commit(ctx context.Context, first, second func()) error {
 		case "reports interruption as success":
 			return nil
 		case "reports interruption as stale":
-			return errors.Join(fence.ErrStale, err)
+			return errors.Join(fence.ErrStaleToken, err)
 		}
 		return err
 	}

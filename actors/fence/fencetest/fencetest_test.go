@@ -13,7 +13,7 @@ import (
 var bugsByCheck = map[string][]string{
 	"stale tokens": {
 		"ignores tokens", "off by one", "writes before comparing", "records a stale token",
-		"does not fence new keys", "does not fence large values", "returns a bare ErrStale",
+		"does not fence new keys", "does not fence large values", "returns a bare ErrStaleToken",
 		"reports the wrong token", "always conflicts",
 	},
 	"token range": {

@@ -94,9 +94,9 @@ func (s scope) wantAccepted(key, value string, token fence.Token) {
 
 func (s scope) wantRejected(key, value string, token, accepted fence.Token) {
 	err := s.write(key, value, token)
-	want := &fence.StaleError{Scope: s.name, Token: token, Accepted: accepted}
-	if got, ok := errors.AsType[*fence.StaleError](err); !ok || *got != *want {
-		s.errorf("Write(%.80q, %.20q, %.20q, %d) = %v, want a *fence.StaleError (%v)",
+	want := &fence.StaleTokenError{Scope: s.name, Token: token, Accepted: accepted}
+	if got, ok := errors.AsType[*fence.StaleTokenError](err); !ok || *got != *want {
+		s.errorf("Write(%.80q, %.20q, %.20q, %d) = %v, want a *fence.StaleTokenError (%v)",
 			s.name, key, value, token, err, want)
 	}
 }

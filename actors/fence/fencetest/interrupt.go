@@ -100,7 +100,7 @@ func checkRecovery(before scope, writeErr error) {
 	switch {
 	case !validOld && !validNew:
 		h.errorf("found value %q with token %d", value, token)
-	case errors.Is(writeErr, fence.ErrStale):
+	case errors.Is(writeErr, fence.ErrStaleToken):
 		h.errorf("the highest token was reported as stale")
 	case writeErr == nil && value != "new":
 		h.errorf("a successful write was lost")

@@ -41,7 +41,7 @@ type operation struct {
 	key      int
 	value    string      // written or read; "" if the key is missing
 	token    fence.Token // of a write
-	accepted fence.Token // returned by Accepted or in a StaleError
+	accepted fence.Token // returned by Accepted or in a StaleTokenError
 	err      error
 }
 
@@ -77,7 +77,7 @@ var model = porcupine.Model{
 		}
 		s.accepted = op.token
 		s.values[op.key] = op.value
-		return !errors.Is(op.err, fence.ErrStale), s
+		return !errors.Is(op.err, fence.ErrStaleToken), s
 	},
 }
 
@@ -159,7 +159,7 @@ func (r *recorder) call(s scope, op operation) {
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	stale, isStale := errors.AsType[*fence.StaleError](op.err)
+	stale, isStale := errors.AsType[*fence.StaleTokenError](op.err)
 	switch {
 	case op.method == methodWrite && isStale:
 		op.accepted = stale.Accepted

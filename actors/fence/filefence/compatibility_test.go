@@ -44,7 +44,7 @@ func TestV01Layout(t *testing.T) {
 			t.Errorf("Resolve(%q) = %+v, %v; want token 102 in scope %q", name, got, err, scope)
 		}
 		_, err = p.Publish(ctx, scope, 101, name, src)
-		wantError(t, err, fence.ErrStale)
+		wantError(t, err, fence.ErrStaleToken)
 		_, err = p.Publish(ctx, "other", 103, name, src)
 		wantError(t, err, fence.ErrWrongScope)
 		_, err = p.Publish(ctx, scope, 103, name, src)

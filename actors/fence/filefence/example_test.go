@@ -35,7 +35,7 @@ func ExamplePublisher_File() {
 		_, err := f.WriteString("from A")
 		return err
 	})
-	if stale, ok := errors.AsType[*fence.StaleError](err); ok {
+	if stale, ok := errors.AsType[*fence.StaleTokenError](err); ok {
 		fmt.Println("rejected token", stale.Token, "after token", stale.Accepted)
 	}
 

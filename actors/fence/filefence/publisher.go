@@ -29,10 +29,6 @@ func New(root string) *Publisher {
 	return &Publisher{root: path, err: err, disk: posix{}}
 }
 
-// Root is for the lkactor command. It returns the absolute path of the root, or "" if it could not
-// be resolved.
-func (p *Publisher) Root() string { return p.root }
-
 // File calls write with a new, empty file and then atomically renames it to name, a path below the
 // root. It keeps no earlier versions. The callback must not close or move f. The file has the
 // default mode unless the callback changes it.
@@ -40,7 +36,7 @@ func (p *Publisher) Root() string { return p.root }
 // No parent of name below the root may be a symbolic link. If name exists, it must be a regular
 // file or a link that was published under that name; otherwise the error matches [fs.ErrExist].
 //
-// File returns a *[fence.StaleError] if the scope has accepted a higher token,
+// File returns a *[fence.StaleTokenError] if the scope has accepted a higher token,
 // [fence.ErrWrongScope] if another scope has published name, [fence.ErrUnsafeStore] on a network
 // file system, and [fence.ErrConflict] after waiting 30 seconds for the scope's lock file. After
 // [fence.ErrOutcomeUnknown] the new file is visible but may not survive a power failure. After any
@@ -156,7 +152,7 @@ func (p *Publisher) run(ctx context.Context, scope string, token fence.Token, na
 
 // wrapError adds the scope to an error that does not already name it.
 func wrapError(scope string, err error) error {
-	if err == nil || errors.Is(err, fence.ErrStale) || errors.Is(err, fence.ErrWrongScope) {
+	if err == nil || errors.Is(err, fence.ErrStaleToken) || errors.Is(err, fence.ErrWrongScope) {
 		return err
 	}
 	return fmt.Errorf("filefence: scope %q: %w", scope, err)

@@ -29,7 +29,7 @@ func TestF1_StaleTokenIsRejected(t *testing.T) {
 			{a, 71, "a1", nil, "a1"},
 			{a, 71, "a2", nil, "a2"},
 			{b, 72, "b1", nil, "b1"},
-			{a, 71, "a3", fence.ErrStale, "b1"},
+			{a, 71, "a3", fence.ErrStaleToken, "b1"},
 			{b, 72, "b2", nil, "b2"},
 		} {
 			wantError(t, k.publish(step.p, step.token, "deep/er/out", step.content), step.err)
@@ -37,7 +37,7 @@ func TestF1_StaleTokenIsRejected(t *testing.T) {
 				t.Errorf("after publishing %q: got %q, want %q", step.content, got, step.want)
 			}
 		}
-		wantError(t, k.publish(a, 71, "other", "a4"), fence.ErrStale) // names in a scope share the token
+		wantError(t, k.publish(a, 71, "other", "a4"), fence.ErrStaleToken) // names in a scope share the token
 		wantNoTemporaryFiles(t, a)
 	})
 }
@@ -47,7 +47,7 @@ func TestF1_TokenIsCheckedAgainAtCommit(t *testing.T) {
 	err := p.File(t.Context(), "s", 71, "out", func(*os.File) error {
 		return publishFile(p, 72, "out", "new")
 	})
-	wantError(t, err, fence.ErrStale)
+	wantError(t, err, fence.ErrStaleToken)
 	wantState(t, p, "out", "new", 72)
 	wantNoTemporaryFiles(t, p)
 }
@@ -58,7 +58,7 @@ func TestStaleTokenSkipsCallback(t *testing.T) {
 	err := p.File(t.Context(), "s", 71, "out", func(*os.File) error {
 		return errors.New("the callback ran")
 	})
-	wantError(t, err, fence.ErrStale)
+	wantError(t, err, fence.ErrStaleToken)
 }
 
 func TestFilesAndDirectoriesReplaceEachOther(t *testing.T) {

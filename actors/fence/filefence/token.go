@@ -45,7 +45,7 @@ func readToken(dir string) (fence.Token, error) {
 	return r.Token, err
 }
 
-// checkToken returns the highest token accepted in scope, and a *fence.StaleError if token is lower
+// checkToken returns the highest token accepted in scope, and a *fence.StaleTokenError if token is lower
 // (F1). The caller must hold the scope's lock.
 func (p *Publisher) checkToken(scope string, token fence.Token) (accepted fence.Token, err error) {
 	accepted, err = readToken(p.scopeDir(scope))
@@ -53,7 +53,7 @@ func (p *Publisher) checkToken(scope string, token fence.Token) (accepted fence.
 		return accepted, err
 	}
 	if token < accepted {
-		return accepted, &fence.StaleError{Scope: scope, Token: token, Accepted: accepted}
+		return accepted, &fence.StaleTokenError{Scope: scope, Token: token, Accepted: accepted}
 	}
 	return accepted, nil
 }

@@ -61,7 +61,7 @@ func (m manifest) admit(scope string, token fence.Token) error {
 		return fmt.Errorf("%w: its scope is %q, not %q", fence.ErrWrongScope, m.Scope, scope)
 	}
 	if token < m.Token {
-		return &fence.StaleError{Scope: scope, Token: token, Accepted: m.Token}
+		return &fence.StaleTokenError{Scope: scope, Token: token, Accepted: m.Token}
 	}
 	return nil
 }

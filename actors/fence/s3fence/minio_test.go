@@ -25,7 +25,8 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/fence"
 	"github.com/leasekeeper/lkactor/actors/fence/internal/versions"
-	"github.com/leasekeeper/lkactor/actors/fence/s3fence/miniotest"
+	"github.com/leasekeeper/lkactor/actors/internal/opaque"
+	"github.com/leasekeeper/lkactor/actors/unsupported/miniotest"
 )
 
 func TestMinIO(t *testing.T) {
@@ -178,7 +179,7 @@ func testRejectionWritesNothing(h harness) {
 		}
 		store.ServeHTTP(w, r)
 	})
-	reader.publish("s", 1, "stale", fence.ErrStale)
+	reader.publish("s", 1, "stale", fence.ErrStaleToken)
 	reader.publish("other", 3, "foreign", fence.ErrWrongScope)
 	h.want(reader.Prune(h.Context(), "other", 3, fence.Retention{}), fence.ErrWrongScope)
 	reader.wantCurrent("new")
@@ -187,10 +188,10 @@ func testRejectionWritesNothing(h harness) {
 
 func testOvertakenAtCommit(h harness) {
 	slow := h.beforeCommit(func() { h.publish("s", 2, "same", nil) })
-	slow.publish("s", 1, "stale", fence.ErrStale)
+	slow.publish("s", 1, "stale", fence.ErrStaleToken)
 	// Identical data must not make the old ETag valid again.
 	slow = h.beforeCommit(func() { h.publish("s", 3, "same", nil) })
-	slow.publish("s", 2, "stale", fence.ErrStale)
+	slow.publish("s", 2, "stale", fence.ErrStaleToken)
 	h.wantCurrent("same")
 	h.wantObjects(versionsDir, 2)
 
@@ -227,7 +228,7 @@ func testHighestTokenWinsRace(h harness) {
 		src := h.source(map[string]string{"data": fmt.Sprint(token)})
 		wg.Go(func() {
 			if _, err := h.Publish(h.Context(), "s", token, src); err != nil {
-				h.want(err, fence.ErrStale)
+				h.want(err, fence.ErrStaleToken)
 			} else {
 				h.want(h.Prune(h.Context(), "s", token, fence.Retention{}), nil)
 			}
@@ -261,7 +262,7 @@ func testLostResponse(h harness) {
 // If the holder prunes a version before its publisher has learned the outcome, a second switch
 // would point readers at deleted data.
 func testLostResponseOfPrunedVersion(h harness) {
-	for successor, want := range map[fence.Token]error{1: fence.ErrOutcomeUnknown, 2: fence.ErrStale} {
+	for successor, want := range map[fence.Token]error{1: fence.ErrOutcomeUnknown, 2: fence.ErrStaleToken} {
 		h := h.nested(fmt.Sprint(successor))
 		h.interceptCommit(1, func(_ http.ResponseWriter, r *http.Request, store http.Handler) {
 			store.ServeHTTP(httptest.NewRecorder(), r)
@@ -411,7 +412,7 @@ func testV01Layout(h harness) {
 	for _, f := range archive.Files {
 		h.put(f.Name, string(f.Data))
 	}
-	h.publish(scope, 101, "stale", fence.ErrStale)
+	h.publish(scope, 101, "stale", fence.ErrStaleToken)
 	h.publish("other", 103, "foreign", fence.ErrWrongScope)
 	h.wantCurrent("written with token 102\n")
 	h.publish(scope, 103, "new", nil)
@@ -436,7 +437,7 @@ func (h harness) publishEverySize() string {
 	h.publish("s", 1, "old", nil)
 	p, err := h.Publish(h.Context(), "s", 2, h.source(everySize()))
 	h.want(err, nil)
-	h.publish("s", 1, "stale", fence.ErrStale)
+	h.publish("s", 1, "stale", fence.ErrStaleToken)
 	h.want(h.Prune(h.Context(), "s", 2, fence.Retention{}), nil)
 	return p.Location
 }
@@ -477,7 +478,7 @@ func testEncryption(h harness) {
 			}
 			store.ServeHTTP(w, r)
 		})
-		WithEncryption(sse)(h.Publisher)
+		Encryption(sse)(&h.options)
 		location := h.publishEverySize()
 		if !maps.Equal(h.server.Objects(h, location+"/"), everySize()) {
 			h.Errorf("%s: the published files differ from the source", want)
@@ -486,11 +487,11 @@ func testEncryption(h harness) {
 		// The ETag of an encrypted manifest must still fence out a slow publisher.
 		slow := h.beforeCommit(func() { h.publish("s", 4, "new", nil) })
 		slow.encryption = sse
-		slow.publish("s", 3, "stale", fence.ErrStale)
+		slow.publish("s", 3, "stale", fence.ErrStaleToken)
 		h.wantCurrent("new")
 	}
 
-	_, err = New(h.client, "s3://exports/a", WithEncryption(encrypt.DefaultPBKDF([]byte("password"), nil)))
+	_, err = New(h.client, "s3://exports/a", Encryption(encrypt.DefaultPBKDF([]byte("password"), nil)))
 	h.want(err, fence.ErrInvalid)
 }
 
@@ -500,13 +501,13 @@ func testProgressCountsUploadsOnly(h harness) {
 		_, err := contentMD5(data, 0, data.Size())
 		return err
 	}
-	h.want(src.Copy(h.Context(), hash), nil)
-	if read, _ := src.Progress(); read != 0 {
+	h.want(opaque.Open(src).Copy(h.Context(), hash), nil)
+	if read, _ := opaque.Open(src).Progress(); read != 0 {
 		h.Errorf("the checksums advanced the progress to %d bytes", read)
 	}
 	_, err := h.Publish(h.Context(), "s", 1, src)
 	h.want(err, nil)
-	if read, total := src.Progress(); read != total {
+	if read, total := opaque.Open(src).Progress(); read != total {
 		h.Errorf("the upload advanced the progress to %d of %d bytes", read, total)
 	}
 }

@@ -20,6 +20,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/fence"
 	"github.com/leasekeeper/lkactor/actors/fence/internal/versions"
+	"github.com/leasekeeper/lkactor/actors/internal/opaque"
 )
 
 const (
@@ -35,27 +36,30 @@ const (
 // A Publisher publishes to one destination. It is safe for concurrent use, and any number of
 // processes may publish to the same destination.
 type Publisher struct {
+	options
 	client *minio.Client
 	bucket string
 	prefix string // empty, or ends in a slash
+}
 
+type options struct {
 	encryption encrypt.ServerSide // nil for the bucket's default
 }
 
-// An Option configures a [Publisher].
-type Option func(*Publisher)
+// An Option configures [New].
+type Option func(*options)
 
-// WithEncryption requests server-side encryption for every object, as some bucket policies require.
+// Encryption requests server-side encryption for every object, as some bucket policies require.
 // Pass the result of [encrypt.NewSSE] or [encrypt.NewSSEKMS], or nil for the bucket's default.
 // [New] rejects customer-provided keys, because every reader would need them.
-func WithEncryption(sse encrypt.ServerSide) Option {
-	return func(p *Publisher) { p.encryption = sse }
+func Encryption(sse encrypt.ServerSide) Option {
+	return func(o *options) { o.encryption = sse }
 }
 
 // New returns a Publisher for dest, which has the form s3://BUCKET/PREFIX and is not
 // percent-encoded. The error matches [fence.ErrInvalid] if dest is malformed or lies within the
 // versions or metadata of another destination.
-func New(client *minio.Client, dest string, options ...Option) (*Publisher, error) {
+func New(client *minio.Client, dest string, opts ...Option) (*Publisher, error) {
 	rest, hasScheme := strings.CutPrefix(dest, "s3://")
 	rest = strings.TrimSuffix(rest, "/")
 	bucket, prefix, _ := strings.Cut(rest+"/", "/") // a non-empty prefix keeps the added slash
@@ -70,8 +74,8 @@ func New(client *minio.Client, dest string, options ...Option) (*Publisher, erro
 	}
 
 	p := &Publisher{client: client, bucket: bucket, prefix: prefix}
-	for _, option := range options {
-		option(p)
+	for _, opt := range opts {
+		opt(&p.options)
 	}
 	if p.encryption != nil && p.encryption.Type() == encrypt.SSEC {
 		return nil, fmt.Errorf("%w: customer-provided keys are not supported; use a KMS key", fence.ErrInvalid)
@@ -100,7 +104,7 @@ func (p *Publisher) publication(m manifest) fence.Publication {
 // Publish uploads src as a new version and atomically makes it current. Among publications with
 // equal tokens, the last one wins.
 //
-// It returns a *[fence.StaleError] if the current version has a higher token, [fence.ErrWrongScope]
+// It returns a *[fence.StaleTokenError] if the current version has a higher token, [fence.ErrWrongScope]
 // if the destination belongs to another scope, and [fence.ErrUnsafeStore] if the store ignores
 // conditional writes. After [fence.ErrOutcomeUnknown] the version may be current or may yet become
 // so; publishing again is safe. After any other error readers are unaffected, and Publish tries to
@@ -123,14 +127,14 @@ func (p *Publisher) Publish(
 		Format: manifestFormat,
 		Scope:  scope,
 		Token:  token,
-		Path:   path.Join(versionsDir, version, src.FileName()),
+		Path:   path.Join(versionsDir, version, opaque.Open(src).FileName()),
 	}
 	err := p.upload(ctx, version, src)
 	if err == nil {
 		err = p.commit(ctx, next)
 	} else {
 		cause := p.precheck(ctx, scope, token)
-		if errors.Is(cause, fence.ErrStale) {
+		if errors.Is(cause, fence.ErrStaleToken) {
 			err = cause // a successor's Prune may have aborted the upload
 		}
 	}
@@ -155,7 +159,8 @@ func (p *Publisher) precheck(ctx context.Context, scope string, token fence.Toke
 }
 
 func (p *Publisher) upload(ctx context.Context, version string, src *fence.Source) error {
-	return src.Copy(ctx, func(ctx context.Context, name string, _ fs.FileMode, data *io.SectionReader) error {
+	files := opaque.Open(src)
+	return files.Copy(ctx, func(ctx context.Context, name string, _ fs.FileMode, data *io.SectionReader) error {
 		opts := minio.PutObjectOptions{ContentType: mime.TypeByExtension(path.Ext(name))}
 		if err := p.putObject(ctx, versionsDir+version+"/"+name, data, opts); err != nil {
 			return fmt.Errorf("upload %q: %w", name, err)

@@ -17,7 +17,7 @@ var (
 
 	// ErrTxEnded means that the callback ended the transaction, which is a bug in the callback.
 	// Some of its writes may have been committed without a token check, so the error also matches
-	// [fence.ErrOutcomeUnknown]. See [WithTransactionCheck].
+	// [fence.ErrOutcomeUnknown]. See [TransactionCheck].
 	ErrTxEnded = errors.New("the callback ended the transaction")
 )
 

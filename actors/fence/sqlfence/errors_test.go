@@ -18,7 +18,7 @@ var errEOF = errors.New("unexpected EOF")
 func checkSentinel(t *testing.T, err, want error) {
 	t.Helper()
 	for _, sentinel := range []error{
-		fence.ErrStale, fence.ErrConflict, fence.ErrOutcomeUnknown, ErrConnectionLost, ErrTxEnded,
+		fence.ErrStaleToken, fence.ErrConflict, fence.ErrOutcomeUnknown, ErrConnectionLost, ErrTxEnded,
 	} {
 		implied := want == ErrTxEnded && sentinel == fence.ErrOutcomeUnknown
 		match := sentinel == want || implied
@@ -83,7 +83,7 @@ func TestGuardClassifiesErrors(t *testing.T) {
 			if c.rollbackFails {
 				db.errs["rollback"] = errEOF
 			}
-			err := db.open(t, c.dialect, WithTransactionCheck()).Guard(t.Context(), "s", 1, work)
+			err := db.open(t, c.dialect, TransactionCheck()).Guard(t.Context(), "s", 1, work)
 			if !errors.Is(err, c.err) {
 				t.Errorf("Guard = %v, want it to wrap %v", err, c.err)
 			}

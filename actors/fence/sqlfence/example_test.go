@@ -30,7 +30,7 @@ func ExampleFence_Guard() {
 		_, err := tx.ExecContext(ctx, `UPDATE export SET total = $1 WHERE day = $2`, 1042, "2026-03-01")
 		return err
 	})
-	if errors.Is(err, fence.ErrStale) {
+	if errors.Is(err, fence.ErrStaleToken) {
 		log.Print("another job has taken over")
 	} else if err != nil {
 		log.Fatal(err)

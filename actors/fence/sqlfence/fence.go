@@ -14,43 +14,48 @@ const maxCreateAttempts = 5
 // A Fence checks fencing tokens in one database. It is safe for concurrent use, and any number of
 // processes may share the database.
 type Fence struct {
-	db        *sql.DB
-	dialect   Dialect
-	sql       *statements
+	options
+	db      *sql.DB
+	dialect Dialect
+	sql     *statements
+}
+
+type options struct {
 	isolation sql.IsolationLevel
 	checkTx   bool
 }
 
-// An Option configures a [Fence].
-type Option func(*Fence)
+// An Option configures [New] and [NewStore].
+type Option func(*options)
 
-// WithIsolation sets the isolation level of guarded transactions, instead of the database's
+// Isolation sets the isolation level of guarded transactions, instead of the database's
 // default. Tokens are enforced at every level, but stricter levels return [fence.ErrConflict] more
 // often.
-func WithIsolation(level sql.IsolationLevel) Option {
-	return func(f *Fence) { f.isolation = level }
+func Isolation(level sql.IsolationLevel) Option {
+	return func(o *options) { o.isolation = level }
 }
 
-// WithTransactionCheck makes [Fence.Guard] return [ErrTxEnded] if a statement in the callback ended
+// TransactionCheck makes [Fence.Guard] return [ErrTxEnded] if a statement in the callback ended
 // the transaction. That can be a COMMIT or ROLLBACK, a statement with an implicit commit, or a
 // failed statement whose error the callback ignored. The check cannot undo what was committed, so
 // it is mainly useful in tests.
 //
 // The check uses the savepoint lkactor_guard and costs two round trips. It is always enabled for
 // SQLite.
-func WithTransactionCheck() Option {
-	return func(f *Fence) { f.checkTx = true }
+func TransactionCheck() Option {
+	return func(o *options) { o.checkTx = true }
 }
 
 // New returns a Fence for db. It does not access the database, and the caller remains responsible
 // for closing db. New panics if dialect is unknown.
-func New(db *sql.DB, dialect Dialect, options ...Option) *Fence {
-	f := &Fence{db: db, dialect: dialect, sql: dialects[dialect], checkTx: dialect == SQLite}
+func New(db *sql.DB, dialect Dialect, opts ...Option) *Fence {
+	f := &Fence{db: db, dialect: dialect, sql: dialects[dialect]}
 	if f.sql == nil {
 		panic("sqlfence: unknown dialect")
 	}
-	for _, option := range options {
-		option(f)
+	f.checkTx = dialect == SQLite
+	for _, opt := range opts {
+		opt(&f.options)
 	}
 	return f
 }
@@ -83,7 +88,7 @@ func (f *Fence) tryCreateTable(ctx context.Context, statement string) error {
 }
 
 // Guard checks token and calls fn in one transaction, and then commits. If scope has accepted a
-// higher token, Guard returns a *[fence.StaleError] without calling fn. If fn returns an error or
+// higher token, Guard returns a *[fence.StaleTokenError] without calling fn. If fn returns an error or
 // panics, Guard rolls back both its writes and the token.
 //
 // Other calls for the same scope wait until the transaction ends, so fn should be short. The
@@ -91,7 +96,7 @@ func (f *Fence) tryCreateTable(ctx context.Context, statement string) error {
 //
 // The callback must return the error of any failed statement. It must not end the transaction, run
 // a statement that commits implicitly (such as CREATE TABLE in MySQL), or call Guard for the same
-// scope. [WithTransactionCheck] detects a transaction that has ended. Goroutines may share tx, but
+// scope. [TransactionCheck] detects a transaction that has ended. Goroutines may share tx, but
 // must finish before fn returns.
 //
 // Errors wrap the error of fn or the driver, and may also match one of these:
@@ -135,7 +140,7 @@ func (f *Fence) tryGuard(ctx context.Context, scope string, token fence.Token, f
 	case err != nil:
 		return f.rollback(ctx, tx, "check token", err)
 	case token < accepted:
-		return &fence.StaleError{Scope: scope, Token: token, Accepted: accepted}
+		return &fence.StaleTokenError{Scope: scope, Token: token, Accepted: accepted}
 	}
 
 	if err := f.runCallback(ctx, tx, fn); err != nil {

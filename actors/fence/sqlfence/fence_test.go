@@ -29,7 +29,7 @@ func TestP2_GuardLocksBeforeCallback(t *testing.T) {
 		{"higher token", MySQL, &fakeDB{token: 4}, nil, "begin lockScope updateToken work commit"},
 		{"new scope", MySQL, &fakeDB{token: noRow}, nil,
 			"begin lockScope rollback insertScope begin lockScope updateToken work commit"},
-		{"transaction check", MySQL, &fakeDB{token: 4}, []Option{WithTransactionCheck()},
+		{"transaction check", MySQL, &fakeDB{token: 4}, []Option{TransactionCheck()},
 			"begin lockScope updateToken savepoint work release commit"},
 		{"SQLite", SQLite, &fakeDB{token: 5}, nil, "begin lockDatabase lockScope savepoint work release commit"},
 	} {
@@ -47,8 +47,8 @@ func TestF1_GuardRejectsStaleToken(t *testing.T) {
 	} {
 		db := &fakeDB{token: 5}
 		err := db.open(t, dialect).Guard(t.Context(), "s", 4, work)
-		want := &fence.StaleError{Scope: "s", Token: 4, Accepted: 5}
-		if got, ok := errors.AsType[*fence.StaleError](err); !ok || *got != *want {
+		want := &fence.StaleTokenError{Scope: "s", Token: 4, Accepted: 5}
+		if got, ok := errors.AsType[*fence.StaleTokenError](err); !ok || *got != *want {
 			t.Errorf("Guard = %v, want %v", err, want)
 		}
 		if got := db.trace(); got != wantTrace {
@@ -67,9 +67,9 @@ func TestCallbackPanicRollsBack(t *testing.T) {
 	_ = db.open(t, PostgreSQL).Guard(t.Context(), "s", 1, func(*sql.Tx) error { panic("bug") })
 }
 
-func TestWithIsolation(t *testing.T) {
+func TestIsolation(t *testing.T) {
 	db := new(fakeDB)
-	err := db.open(t, PostgreSQL, WithIsolation(sql.LevelSerializable)).Guard(t.Context(), "s", 1, work)
+	err := db.open(t, PostgreSQL, Isolation(sql.LevelSerializable)).Guard(t.Context(), "s", 1, work)
 	if err != nil || db.isolation != sql.LevelSerializable {
 		t.Errorf("Guard used %v and returned %v, want Serializable", db.isolation, err)
 	}

@@ -15,8 +15,8 @@ type Store struct{ *Fence }
 var _ fence.Store = Store{}
 
 // NewStore returns a Store for db. The arguments are those of [New].
-func NewStore(db *sql.DB, dialect Dialect, options ...Option) Store {
-	return Store{New(db, dialect, options...)}
+func NewStore(db *sql.DB, dialect Dialect, opts ...Option) Store {
+	return Store{New(db, dialect, opts...)}
 }
 
 // CreateSchema creates the tables lkactor_fence and lkactor_value unless they exist. Several

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leasekeeper/lkactor/actors/fence/sqlfence/sqltest"
+	"github.com/leasekeeper/lkactor/actors/unsupported/sqltest"
 )
 
 func TestLateWrite(t *testing.T) {

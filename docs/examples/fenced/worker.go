@@ -55,7 +55,7 @@ func work(ctx context.Context, s settings) error {
 	// A real job would pass l.Context(). This worker ignores that context to simulate a job that
 	// freezes just after checking it. Any job can freeze at that point.
 	err = writeRows(ctx, db, s, l)
-	if stale, ok := errors.AsType[*fence.StaleError](err); ok {
+	if stale, ok := errors.AsType[*fence.StaleTokenError](err); ok {
 		fmt.Printf("is rejected: token %d is older than token %d\n", stale.Token, stale.Accepted)
 		return nil
 	}

@@ -12,7 +12,7 @@ import (
 	_ "github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/leasekeeper/lkactor/actors/fence"
-	"github.com/leasekeeper/lkactor/actors/fence/sqlfence/sqltest"
+	"github.com/leasekeeper/lkactor/actors/unsupported/sqltest"
 )
 
 func TestMigrateAppliesEachStepOnce(t *testing.T) {
@@ -56,7 +56,7 @@ func TestMigrateAppliesEachStepOnce(t *testing.T) {
 	// A new engine starts again at token 1, so the database sees its client as a replica with a
 	// stale token.
 	err = Migrate(t.Context(), newClient(t), lock, db, append(steps, insert))
-	if _, ok := errors.AsType[*fence.StaleError](err); !ok {
+	if _, ok := errors.AsType[*fence.StaleTokenError](err); !ok {
 		t.Errorf("a stale replica got %v", err)
 	}
 	wantRows(1)

@@ -1,6 +1,5 @@
 // Package historytest writes histories for tests and benchmarks, from commands with chosen
-// timestamps. It has no compatibility promise. The package is plumbing, with no compatibility
-// promise.
+// timestamps. The package is plumbing, with no compatibility promise.
 package historytest
 
 import (

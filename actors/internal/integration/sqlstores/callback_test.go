@@ -76,7 +76,7 @@ func TestTransactionCheckDetectsEndedTransaction(t *testing.T) {
 			h.check(err) // the connection is still usable
 			h.wantRow("1", "next")
 		}
-	}, sqlfence.WithTransactionCheck())
+	}, sqlfence.TransactionCheck())
 }
 
 func TestTransactionCheckAllowsSavepoints(t *testing.T) {
@@ -86,12 +86,12 @@ func TestTransactionCheckAllowsSavepoints(t *testing.T) {
 		h.check(err)
 		h.wantRow("1", "before")
 		h.wantRow("2", "after")
-	}, sqlfence.WithTransactionCheck())
+	}, sqlfence.TransactionCheck())
 }
 
 // In MySQL a deadlock ends the transaction, so a callback that ignores it continues unfenced.
 func TestTransactionCheckDetectsIgnoredDeadlock(t *testing.T) {
-	h := newHarness(t, mariadb, sqlfence.WithTransactionCheck())
+	h := newHarness(t, mariadb, sqlfence.TransactionCheck())
 	h.deadlock(func(fn callback) callback {
 		return func(tx *sql.Tx) error {
 			_ = fn(tx)

@@ -29,11 +29,11 @@ func TestV01Tables(t *testing.T) {
 
 		store := sqlfence.NewStore(h.db, h.dialect)
 		h.check(store.CreateSchema(h.ctx))
-		h.wantError(h.fence.Guard(h.ctx, scope, 101, noop), fence.ErrStale)
+		h.wantError(h.fence.Guard(h.ctx, scope, 101, noop), fence.ErrStaleToken)
 		if got, _, err := store.Read(h.ctx, scope, "total"); got != "1042" || err != nil {
 			h.Errorf("Read = %q, %v; want 1042", got, err)
 		}
 		h.check(store.Write(h.ctx, scope, "total", "7", 103))
-		h.wantError(store.Write(h.ctx, scope, "total", "8", 102), fence.ErrStale)
+		h.wantError(store.Write(h.ctx, scope, "total", "8", 102), fence.ErrStaleToken)
 	})
 }

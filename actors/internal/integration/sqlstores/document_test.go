@@ -65,7 +65,7 @@ func TestDocumentedPsqlCommands(t *testing.T) {
 	run(write, "71", "")
 	wantTotal("1042")
 
-	h.wantError(h.fence.Guard(h.ctx, scope, 70, noop), fence.ErrStale)
+	h.wantError(h.fence.Guard(h.ctx, scope, 70, noop), fence.ErrStaleToken)
 	h.check(h.fence.Guard(h.ctx, scope, 72, func(tx *sql.Tx) error {
 		_, err := tx.Exec("UPDATE export SET total = 7")
 		return err

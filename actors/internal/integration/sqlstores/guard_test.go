@@ -26,7 +26,7 @@ func TestP2_SuccessorWaitsForCommit(t *testing.T) {
 		}))
 		h.check(<-successor)
 		err := h.guard(71, func(*sql.Tx) error { return errors.New("the callback ran") })
-		h.wantError(err, fence.ErrStale)
+		h.wantError(err, fence.ErrStaleToken)
 		h.wantRow("1", "successor")
 	})
 }
@@ -54,11 +54,11 @@ func TestP2_CallbackSeesPredecessorsWrites(t *testing.T) {
 // The same holds if the two writers have equal tokens and different isolation levels.
 func TestP2_MixedIsolationLevels(t *testing.T) {
 	for _, level := range postgres.levels {
-		h := newHarness(t, postgres, sqlfence.WithIsolation(level))
+		h := newHarness(t, postgres, sqlfence.Isolation(level))
 		h.check(h.guard(71, h.put("1", "old")))
 		var got string
 		var waiter <-chan error
-		readCommitted := sqlfence.New(h.db, h.dialect, sqlfence.WithIsolation(sql.LevelReadCommitted))
+		readCommitted := sqlfence.New(h.db, h.dialect, sqlfence.Isolation(sql.LevelReadCommitted))
 		h.check(readCommitted.Guard(h.ctx, h.table, 71, func(tx *sql.Tx) error {
 			waiter = h.guardAsync(71, h.get(&got))
 			h.awaitWaiter()
@@ -87,7 +87,7 @@ func TestP2_SuccessorWaitsForFirstWriter(t *testing.T) {
 
 // Overlapping transactions of different scopes all commit, with a new, an equal or a higher token.
 func TestSerializableScopesAreIndependent(t *testing.T) {
-	h := newHarness(t, postgres, sqlfence.WithIsolation(sql.LevelSerializable))
+	h := newHarness(t, postgres, sqlfence.Isolation(sql.LevelSerializable))
 	var overlap func(writers int, token fence.Token) error
 	overlap = func(writers int, token fence.Token) error {
 		if writers == 0 {
@@ -105,16 +105,16 @@ func TestSerializableScopesAreIndependent(t *testing.T) {
 	}
 }
 
-// A writer that is overtaken while it waits for the lock gets ErrStale or, if its snapshot predates
+// A writer that is overtaken while it waits for the lock gets ErrStaleToken or, if its snapshot predates
 // the new token, ErrConflict.
 func TestF1_WaiterIsOvertaken(t *testing.T) {
 	for level, want := range map[sql.IsolationLevel]error{
-		sql.LevelReadCommitted:  fence.ErrStale,
+		sql.LevelReadCommitted:  fence.ErrStaleToken,
 		sql.LevelRepeatableRead: fence.ErrConflict,
 		sql.LevelSerializable:   fence.ErrConflict,
 	} {
 		t.Run(level.String(), func(t *testing.T) {
-			h := newHarness(t, postgres, sqlfence.WithIsolation(level))
+			h := newHarness(t, postgres, sqlfence.Isolation(level))
 			h.check(h.guard(70, noop))
 			waiter := make(chan error, 1)
 			h.check(h.guard(72, func(tx *sql.Tx) error {
@@ -124,7 +124,7 @@ func TestF1_WaiterIsOvertaken(t *testing.T) {
 			}))
 			h.wantError(<-waiter, want)
 			err := h.guard(71, h.put("1", "stale"))
-			h.wantError(err, fence.ErrStale)
+			h.wantError(err, fence.ErrStaleToken)
 			h.wantRow("1", "new")
 		})
 	}
@@ -262,6 +262,6 @@ func TestCreateSchemaUsesExistingTables(t *testing.T) {
 		h.exec(setup)
 		h.check(sqlfence.NewStore(h.db, h.dialect).CreateSchema(h.ctx))
 		h.exec("RESET ROLE")
-		h.wantError(h.guard(1, noop), fence.ErrStale)
+		h.wantError(h.guard(1, noop), fence.ErrStaleToken)
 	}
 }

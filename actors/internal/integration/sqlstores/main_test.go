@@ -24,7 +24,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/fence"
 	"github.com/leasekeeper/lkactor/actors/fence/sqlfence"
-	"github.com/leasekeeper/lkactor/actors/fence/sqlfence/sqltest"
+	"github.com/leasekeeper/lkactor/actors/unsupported/sqltest"
 )
 
 // testTimeout stops a test that hangs.
@@ -166,7 +166,7 @@ func forEachLevel(t *testing.T, backends []backend, test func(*harness)) {
 	for _, b := range backends {
 		for _, level := range append(b.levels, sql.LevelDefault) {
 			t.Run(b.name+"/"+level.String(), func(t *testing.T) {
-				h := newHarness(t, b, sqlfence.WithIsolation(level))
+				h := newHarness(t, b, sqlfence.Isolation(level))
 				test(h)
 			})
 		}

@@ -73,7 +73,7 @@ func TestGuardWaitsForDelayedCommit(t *testing.T) {
 		if err := <-successor; got != "delayed" || err != nil {
 			h.Errorf("the successor read %q, %v; want the delayed write", got, err)
 		}
-		h.wantError(h.guard(71, noop), fence.ErrStale)
+		h.wantError(h.guard(71, noop), fence.ErrStaleToken)
 	})
 }
 

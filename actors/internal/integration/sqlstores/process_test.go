@@ -100,7 +100,7 @@ func appendRows(h *harness) error {
 		})
 		if err == nil {
 			written++
-		} else if !errors.Is(err, fence.ErrStale) {
+		} else if !errors.Is(err, fence.ErrStaleToken) {
 			return err
 		}
 	}

@@ -38,7 +38,7 @@ func TestPythonAndGoFenceEachOther(t *testing.T) {
 		if out, err := python("2"); err != nil {
 			h.Fatalf("Python with token 2: %v\n%s", err, out)
 		}
-		h.wantError(h.fence.Guard(h.ctx, scope, 1, noop), fence.ErrStale)
+		h.wantError(h.fence.Guard(h.ctx, scope, 1, noop), fence.ErrStaleToken)
 		h.check(h.fence.Guard(h.ctx, scope, 3, noop))
 		if out, err := python("2"); !strings.Contains(out, "stale token 2: the store has accepted token 3") {
 			h.Errorf("Python with a stale token: %v\n%s", err, out)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/leasekeeper/lkactor/actors/durable/certs"
+	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 )
 
@@ -185,7 +185,7 @@ func (s *setup) stepsAfterUpdate(previous []member) string {
 		lines = append(lines, "The leader cannot be removed; use 'lkactor cluster transfer-leader' first.")
 	}
 	for _, name := range removed {
-		lines = append(lines, "Finally, stop "+name+" and destroy every copy of "+filepath.Join(name, certs.KeyFile)+
+		lines = append(lines, "Finally, stop "+name+" and destroy every copy of "+filepath.Join(name, unsupported.MemberKeyFile)+
 			", because it can still act as a member.")
 	}
 	return strings.Join(lines, "\n")

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/durable/certs"
+	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -120,7 +120,7 @@ func loadCA(flag, file string) (*x509.CertPool, error) {
 	if err != nil {
 		return nil, Exitf(ExitConfig, "%s: %w", flag, err)
 	}
-	pool, err := certs.ParsePool(text)
+	pool, err := unsupported.ParseCertPool(text)
 	if err != nil {
 		return nil, Exitf(ExitConfig, "%s: %s: %w", flag, file, err)
 	}

@@ -38,7 +38,7 @@ func openDestination(ctx context.Context, dest string, sse encrypt.ServerSide) (
 		if err != nil {
 			return nil, &cli.CodeError{Code: cli.ExitConfig, Err: err}
 		}
-		return s3fence.New(client, dest, s3fence.WithEncryption(sse))
+		return s3fence.New(client, dest, s3fence.Encryption(sse))
 	}
 	if sse != nil {
 		return nil, cli.Exitf(cli.ExitUsage, "--sse applies only to s3://BUCKET/PREFIX")
@@ -80,7 +80,7 @@ func destinationError(ctx context.Context, dest string, err error) error {
 	err = fmt.Errorf("%s: %w", dest, err)
 	response, _ := errors.AsType[minio.ErrorResponse](err)
 	switch {
-	case errors.Is(err, fence.ErrStale):
+	case errors.Is(err, fence.ErrStaleToken):
 		return &cli.CodeError{Code: cli.ExitLost, Err: err}
 	// This takes precedence over an unknown outcome, because a retry cannot help.
 	case response.StatusCode == http.StatusForbidden:

@@ -1,5 +1,4 @@
-// Package logtest collects output in the tests of this module. The package is plumbing, with no
-// compatibility promise.
+// Package logtest collects output in the tests of this module.
 package logtest
 
 import (

@@ -1,5 +1,5 @@
 // Package certs names and parses the certificate files that package durable and the lkactor command
-// share. It is plumbing, with no compatibility promise: programs call durable.LoadTLS instead.
+// share.
 package certs
 
 import (

@@ -1,4 +1,4 @@
-package fence_test
+package source_test
 
 import (
 	"context"
@@ -11,15 +11,15 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leasekeeper/lkactor/actors/fence"
+	"github.com/leasekeeper/lkactor/actors/internal/source"
 )
 
-func newSource(t *testing.T) (*fence.Source, string) {
+func newSource(t *testing.T) (*source.Source, string) {
 	path := filepath.Join(t.TempDir(), "data")
 	if err := os.WriteFile(path, []byte("rows"), 0o666); err != nil {
 		t.Fatal(err)
 	}
-	src, err := fence.NewSource(path)
+	src, err := source.New(path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +59,7 @@ func TestSourceSkipsEmptyDirectories(t *testing.T) {
 	if err := errors.Join(mkdirErr, writeErr); err != nil {
 		t.Fatal(err)
 	}
-	src, err := fence.NewSource(dir)
+	src, err := source.New(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
