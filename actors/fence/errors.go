@@ -58,7 +58,7 @@ func (e *StaleTokenError) Unwrap() error { return ErrStaleToken }
 const MaxNameBytes = 1024
 
 // ValidateName returns an error that matches [ErrInvalid] unless name, a scope or key, is
-// non-empty, valid UTF-8 and at most [MaxNameBytes] long.
+// non-empty, valid UTF-8 and at most [MaxNameBytes] long. An implementation of [Store] calls it.
 func ValidateName(name string) error {
 	switch {
 	case name == "":
@@ -72,7 +72,7 @@ func ValidateName(name string) error {
 }
 
 // ValidateWrite returns an error that matches [ErrInvalid] unless scope is a valid name and token
-// is between 1 and 2^62.
+// is between 1 and 2^62. An implementation of [Store] calls it before it writes.
 func ValidateWrite(scope string, token Token) error {
 	if token < 1 || token > lease.MaxMagnitude {
 		return fmt.Errorf("fence: %w: token %d is out of range", ErrInvalid, token)

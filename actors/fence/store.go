@@ -23,7 +23,8 @@ type Token = lease.Token
 // Package fencetest tests an implementation.
 type Store interface {
 	// Write stores value under key and records token, in one atomic step. If scope has accepted a
-	// higher token, Write changes nothing and returns a *[StaleTokenError]. An equal token is accepted.
+	// higher token, Write changes nothing and returns a *[StaleTokenError]. An equal token is
+	// accepted.
 	//
 	// After [ErrOutcomeUnknown] or a context error, the value may or may not have been written.
 	// After any other error the value was not written, but the token may have been recorded.

@@ -125,7 +125,7 @@ func getUser(ctx context.Context, _ *pb.GetUserRequest) (proto.Message, error) {
 // requireRole admits only the users who have a role on the whole cluster.
 func requireRole(role access.Role, next http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if err := exchangeOf(r.Context()).Require(role, ""); err != nil {
+		if err := access.Require(exchangeOf(r.Context()).User, role, ""); err != nil {
 			writeError(w, r, err)
 			return
 		}

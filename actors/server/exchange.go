@@ -52,7 +52,7 @@ func (s *Server) authenticated(next http.Handler) http.Handler {
 			response: http.NewResponseController(w),
 			userName: user.Name,
 			usage:    s.usageOf(user.Name),
-			quota:    user.Quota.Or(s.engine.Quota()),
+			quota:    access.WithDefaults(user.Quota, s.engine.Quota()),
 			class:    callClasses()[r.URL.Path],
 		}
 

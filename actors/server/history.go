@@ -43,7 +43,7 @@ func checkHistoryRequest(req *pb.ReadHistoryRequest, user *access.User) *pb.Erro
 	case req.To != nil && !req.To.IsValid():
 		return request.Invalid("to", "must be a valid time")
 	case req.Lock != "":
-		return user.Require(access.RoleViewer, req.Lock)
+		return access.Require(user, access.RoleViewer, req.Lock)
 	}
-	return user.RequireAny(access.RoleViewer)
+	return access.RequireAny(user, access.RoleViewer)
 }

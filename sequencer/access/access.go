@@ -3,6 +3,9 @@
 //
 // None of these is replicated: they travel with each call, and the log records only the user's
 // name. Changing them therefore never changes the result of a logged command.
+//
+// The public API has aliases for User, Role and Quota, which expose their methods. What only the
+// engine and the server call is therefore a function.
 package access
 
 import (
@@ -68,8 +71,8 @@ func (u *User) Has(role Role, lock string) bool {
 	return false
 }
 
-// Require is like Has, but returns a REASON_PERMISSION_DENIED error instead of false.
-func (u *User) Require(role Role, lock string) *pb.Error {
+// Require is like [User.Has], but returns a REASON_PERMISSION_DENIED error instead of false.
+func Require(u *User, role Role, lock string) *pb.Error {
 	switch {
 	case u.Has(role, lock):
 		return nil
@@ -81,7 +84,7 @@ func (u *User) Require(role Role, lock string) *pb.Error {
 
 // RequireAny returns a REASON_PERMISSION_DENIED error unless u has at least the given role on some
 // prefix.
-func (u *User) RequireAny(role Role) *pb.Error {
+func RequireAny(u *User, role Role) *pb.Error {
 	for _, r := range u.Roles {
 		if r >= role {
 			return nil
@@ -97,7 +100,7 @@ func (u *User) deny(role Role, where string) *pb.Error {
 
 // Visible narrows prefix to the locks that u may see. The result is a sorted list of disjoint
 // prefixes.
-func (u *User) Visible(prefix string) []string {
+func Visible(u *User, prefix string) []string {
 	if u.Has(RoleViewer, prefix) {
 		return []string{prefix}
 	}

@@ -64,8 +64,8 @@ func EngineQuota() Quota {
 	}
 }
 
-// Or returns q with its zero fields replaced by those of defaults.
-func (q Quota) Or(defaults Quota) Quota {
+// WithDefaults returns q with its zero fields replaced by those of defaults.
+func WithDefaults(q, defaults Quota) Quota {
 	return Quota{
 		Sessions:         cmp.Or(q.Sessions, defaults.Sessions),
 		Leases:           cmp.Or(q.Leases, defaults.Leases),
@@ -77,8 +77,8 @@ func (q Quota) Or(defaults Quota) Quota {
 	}
 }
 
-// Validate returns an error unless every limit is positive and in range.
-func (q Quota) Validate() error {
+// ValidateQuota returns an error unless every limit is positive and in range.
+func ValidateQuota(q Quota) error {
 	const maxCount = 1 << 28 // sums of counts must not overflow
 	check := func(name string, value, maximum int) error {
 		if value < 1 || value > maximum {

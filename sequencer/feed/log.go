@@ -110,7 +110,7 @@ type filter struct {
 }
 
 func newFilter(user *access.User, prefix, sessionID string) filter {
-	return filter{user: user, sessionID: sessionID, prefix: prefix, visible: user.Visible(prefix)}
+	return filter{user: user, sessionID: sessionID, prefix: prefix, visible: access.Visible(user, prefix)}
 }
 
 func (f *filter) matches(e *loggedEvent) bool { return f.matchesEntry(&e.Entry) }

@@ -139,7 +139,7 @@ func (d *Decoder) nextElement(first bool) error {
 		return err
 	}
 	trailing := d.unexpected(at, "nothing after the array of operations")
-	trailing.AfterArray = true
+	trailing.afterArray = true
 	return trailing
 }
 

@@ -19,15 +19,18 @@ const maxDepth = 10_000
 type SyntaxError struct {
 	Line   int // starting at 1
 	Column int // in bytes, starting at 1
-	// AfterArray is set if text follows a complete [Array] log, which suggests that the format is
-	// really [Lines].
-	AfterArray bool
 
 	name   string // of the input
 	want   string
 	found  string
 	advice string // how to fix the input, or "" if want says that already
+
+	afterArray bool
 }
+
+// AfterArray reports whether e is about text that follows a complete [Array] log, which suggests
+// that the format is really [Lines]. It is not a method, because the public API exposes the type.
+func AfterArray(e *SyntaxError) bool { return e.afterArray }
 
 // Error returns a message of the form "name:line:column: expected ..., found ...", which may
 // end with advice.

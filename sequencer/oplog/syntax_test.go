@@ -121,8 +121,8 @@ func TestSyntaxErrors(t *testing.T) {
 				if len(ops) != test.ops {
 					t.Errorf("%T: got %d operations before the error, want %d", r, len(ops), test.ops)
 				}
-				if want := strings.Contains(test.want, "after the array"); syntax.AfterArray != want {
-					t.Errorf("%T: AfterArray = %v, want %v", r, syntax.AfterArray, want)
+				if want := strings.Contains(test.want, "after the array"); AfterArray(syntax) != want {
+					t.Errorf("%T: AfterArray = %v, want %v", r, AfterArray(syntax), want)
 				}
 			}
 		})

@@ -166,7 +166,7 @@ func (v *view) blockedBy(root machine.SessionInfo) (blocked []*pb.GetSessionResp
 func (v *view) listLocks(req *pb.ListLocksRequest) *pb.Response {
 	resp := &pb.ListLocksResponse{Revision: v.revision()}
 	page := wire.Page[*pb.Lock]{MaxItems: req.GetPageSize()}
-	for _, prefix := range v.user.Visible(req.GetPrefix()) {
+	for _, prefix := range access.Visible(v.user, req.GetPrefix()) {
 		for name := range v.state.Locks(max(prefix, req.GetCursor()), req.GetContended()) {
 			if !strings.HasPrefix(name, prefix) || resp.NextCursor != "" {
 				break

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/lockactor"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/internal/wire"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -65,7 +66,7 @@ func (v *view) getStats() *pb.Response {
 func (v *view) surveyOrigins(oldest []string) []string {
 	origins := slices.DeleteFunc(oldest, func(lock string) bool { return !v.sees(lock) })
 	limit := len(origins) + maxSurveyed + 1
-	for _, prefix := range v.user.Visible("") {
+	for _, prefix := range access.Visible(v.user, "") {
 		for lock := range v.state.Locks(prefix, true) {
 			if !strings.HasPrefix(lock, prefix) || len(origins) == limit {
 				break

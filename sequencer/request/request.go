@@ -171,13 +171,13 @@ func Authorize(u *access.User, req *pb.Request) *pb.Error {
 		return pb.Errorf(pb.Reason_REASON_PERMISSION_DENIED, "permission denied: there is no rule for %T", message)
 	}
 	if k.scope == allLocks {
-		return u.Require(k.role, "")
+		return access.Require(u, k.role, "")
 	}
 	if k.scope == itsLock {
 		// A request without a lock name is invalid, which is a better error than a denial.
 		if lock := message.(withLock).GetLock(); lock != "" {
-			return u.Require(k.role, lock)
+			return access.Require(u, k.role, lock)
 		}
 	}
-	return u.RequireAny(k.role)
+	return access.RequireAny(u, k.role)
 }

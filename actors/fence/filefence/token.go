@@ -45,8 +45,8 @@ func readToken(dir string) (fence.Token, error) {
 	return r.Token, err
 }
 
-// checkToken returns the highest token accepted in scope, and a *fence.StaleTokenError if token is lower
-// (F1). The caller must hold the scope's lock.
+// checkToken returns the highest token accepted in scope, and a *fence.StaleTokenError if token is
+// lower (F1). The caller must hold the scope's lock.
 func (p *Publisher) checkToken(scope string, token fence.Token) (accepted fence.Token, err error) {
 	accepted, err = readToken(p.scopeDir(scope))
 	if err != nil {

@@ -104,11 +104,11 @@ func (p *Publisher) publication(m manifest) fence.Publication {
 // Publish uploads src as a new version and atomically makes it current. Among publications with
 // equal tokens, the last one wins.
 //
-// It returns a *[fence.StaleTokenError] if the current version has a higher token, [fence.ErrWrongScope]
-// if the destination belongs to another scope, and [fence.ErrUnsafeStore] if the store ignores
-// conditional writes. After [fence.ErrOutcomeUnknown] the version may be current or may yet become
-// so; publishing again is safe. After any other error readers are unaffected, and Publish tries to
-// remove what it uploaded, for up to 10 seconds even if ctx is done.
+// It returns a *[fence.StaleTokenError] if the current version has a higher token,
+// [fence.ErrWrongScope] if the destination belongs to another scope, and [fence.ErrUnsafeStore] if
+// the store ignores conditional writes. After [fence.ErrOutcomeUnknown] the version may be current
+// or may yet become so; publishing again is safe. After any other error readers are unaffected, and
+// Publish tries to remove what it uploaded, for up to 10 seconds even if ctx is done.
 func (p *Publisher) Publish(
 	ctx context.Context, scope string, token fence.Token, src *fence.Source,
 ) (fence.Publication, error) {

@@ -88,8 +88,8 @@ func (f *Fence) tryCreateTable(ctx context.Context, statement string) error {
 }
 
 // Guard checks token and calls fn in one transaction, and then commits. If scope has accepted a
-// higher token, Guard returns a *[fence.StaleTokenError] without calling fn. If fn returns an error or
-// panics, Guard rolls back both its writes and the token.
+// higher token, Guard returns a *[fence.StaleTokenError] without calling fn. If fn returns an error
+// or panics, Guard rolls back both its writes and the token.
 //
 // Other calls for the same scope wait until the transaction ends, so fn should be short. The
 // callback sees everything that earlier calls committed.

@@ -256,7 +256,7 @@ func setLimit(q *access.Quota, name string, value *yaml.Node) error {
 		}
 		return fmt.Errorf("quota %s must be an integer", name)
 	}
-	return q.Validate()
+	return access.ValidateQuota(*q)
 }
 
 // hashKey returns the form in which the file stores an API key. A key has 128 random bits, so it

@@ -41,7 +41,7 @@ func TestAuthenticate(t *testing.T) {
 		t.Fatal(err)
 	}
 	roles := map[string]access.Role{"exports/": access.RoleUser, "": access.RoleViewer}
-	quota := access.Quota{Sessions: 5, MaxTTL: time.Minute}.Or(access.UserQuota())
+	quota := access.WithDefaults(access.Quota{Sessions: 5, MaxTTL: time.Minute}, access.UserQuota())
 	etl := &access.User{Name: "etl", Roles: roles, Quota: quota}
 	for _, c := range []struct {
 		authorization, commonName string

@@ -137,7 +137,7 @@ func (q *Queue) bindAccount(call *Call) *account {
 		user = &account{name: call.User.Name}
 		q.accounts[user.name] = user
 	}
-	user.quota = call.User.Quota.Or(q.config.Quota)
+	user.quota = access.WithDefaults(call.User.Quota, q.config.Quota)
 	call.account = user
 	return user
 }

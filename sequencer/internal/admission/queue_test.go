@@ -27,7 +27,7 @@ type harness struct {
 func newHarness(t *testing.T, quota access.Quota) *harness {
 	h := &harness{t: t, fleet: machinetest.NewFleet(t)}
 	h.Queue = NewQueue(Config{
-		Quota:          quota.Or(access.EngineQuota()),
+		Quota:          access.WithDefaults(quota, access.EngineQuota()),
 		HoldKeepAlives: true,
 		Now:            h.fleet.Now,
 		OnLimit:        func(_ string, err *pb.Error) { h.limits = append(h.limits, err.Field) },

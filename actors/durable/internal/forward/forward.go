@@ -91,7 +91,7 @@ func (f *Forwarder) Forward(calls []*sequencer.Call) bool {
 		}
 		batch := calls[:n]
 		calls = calls[n:]
-		if !f.keepAlives.add(batch, user.Quota.Or(f.config.Quota).InFlight) {
+		if !f.keepAlives.add(batch, access.WithDefaults(user.Quota, f.config.Quota).InFlight) {
 			go f.forward(batch)
 		}
 	}

@@ -105,8 +105,8 @@ func TestSerializableScopesAreIndependent(t *testing.T) {
 	}
 }
 
-// A writer that is overtaken while it waits for the lock gets ErrStaleToken or, if its snapshot predates
-// the new token, ErrConflict.
+// A writer that is overtaken while it waits for the lock gets ErrStaleToken or, if its snapshot
+// predates the new token, ErrConflict.
 func TestF1_WaiterIsOvertaken(t *testing.T) {
 	for level, want := range map[sql.IsolationLevel]error{
 		sql.LevelReadCommitted:  fence.ErrStaleToken,

@@ -185,7 +185,8 @@ func (s *setup) stepsAfterUpdate(previous []member) string {
 		lines = append(lines, "The leader cannot be removed; use 'lkactor cluster transfer-leader' first.")
 	}
 	for _, name := range removed {
-		lines = append(lines, "Finally, stop "+name+" and destroy every copy of "+filepath.Join(name, unsupported.MemberKeyFile)+
+		key := filepath.Join(name, unsupported.MemberKeyFile)
+		lines = append(lines, "Finally, stop "+name+" and destroy every copy of "+key+
 			", because it can still act as a member.")
 	}
 	return strings.Join(lines, "\n")
