@@ -73,12 +73,9 @@ func TestExposedTypesHaveAliases(t *testing.T) {
 		}
 	}
 
-	notForUsers := regexp.MustCompile(`^\w+ is for (the lkactor command|package server|the engine)\b`)
 	for _, s := range files {
 		ast.Inspect(s.file, func(node ast.Node) bool {
 			switch node := node.(type) {
-			case *ast.FuncDecl:
-				return !notForUsers.MatchString(node.Doc.Text())
 			case *ast.ValueSpec:
 				node.Values = nil // they are not types
 			case *ast.SelectorExpr:
@@ -88,6 +85,24 @@ func TestExposedTypesHaveAliases(t *testing.T) {
 			}
 			return true
 		})
+	}
+}
+
+func TestSettingsFollowOneConvention(t *testing.T) {
+	for _, s := range publicAPI(t) {
+		for node := range ast.Preorder(s.file) {
+			switch node := node.(type) {
+			case *ast.TypeSpec:
+				if strings.HasSuffix(node.Name.Name, "Options") {
+					t.Errorf("%s: call %s a Config", s.path, node.Name)
+				}
+			case *ast.FuncDecl:
+				returnsOption := strings.HasSuffix(types.ExprString(node.Type), "Option")
+				if returnsOption && strings.HasPrefix(node.Name.Name, "With") {
+					t.Errorf("%s: name the option %s for what it sets, without With", s.path, node.Name)
+				}
+			}
+		}
 	}
 }
 
