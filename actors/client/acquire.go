@@ -36,6 +36,9 @@ func (s *Session) Acquire(ctx context.Context, lock string, opts ...Option) (*Le
 	for _, opt := range opts {
 		opt(o)
 	}
+	if o.skips() {
+		return nil, &AcquireError{Lock: lock, Err: errNeedsWork}
+	}
 	if o.onLongWait == nil && s.client.log.Enabled(ctx, slog.LevelInfo) {
 		o.onLongWait = s.logLongWait
 	}

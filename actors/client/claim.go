@@ -16,25 +16,25 @@ type Claim struct {
 	opts []Option
 }
 
-// Lock returns a claim on the named lock, for [Session.AcquireAll] and [Group.AcquireAll]. The
+// Lock returns a claim on the named lock, for [Client.WithLocks] and [Group.AcquireAll]. The
 // options apply to this lock only. Without any, the claim is exclusive.
 func Lock(name string, opts ...Option) Claim {
 	return Claim{lock: name, opts: slices.Clone(opts)}
 }
 
-// request returns the options of c that the service sees.
-func (c Claim) request() *pb.AcquireRequest {
-	var o acquireOptions
+func (c Claim) options() *acquireOptions {
+	o := new(acquireOptions)
 	for _, opt := range c.opts {
-		opt(&o)
+		opt(o)
 	}
-	return &o.req
+	return o
 }
 
 // describe returns the request of c as text, such as "shared with TTL(1m0s)". Two claims on a lock
 // make the same request if their descriptions are equal.
 func (c Claim) describe() string {
-	req := c.request()
+	o := c.options()
+	req := &o.req
 	var options []string
 	if req.Limit > 0 {
 		options = append(options, fmt.Sprintf("Limit(%d)", req.Limit))
@@ -51,6 +51,12 @@ func (c Claim) describe() string {
 	if hold := req.MinHold.AsDuration(); hold != 0 {
 		options = append(options, fmt.Sprintf("MinHold(%v)", hold))
 	}
+	if o.latest {
+		options = append(options, "Latest()")
+	}
+	if o.hasOnce {
+		options = append(options, fmt.Sprintf("Once(%q)", o.once))
+	}
 
 	mode := "exclusive"
 	if req.Mode == pb.Mode_MODE_SHARED {
@@ -66,7 +72,7 @@ func (c Claim) describe() string {
 // returns an error if two claims on a lock differ, or if a shared claim has a minimum hold.
 func inNameOrder(claims []Claim) ([]Claim, error) {
 	for _, c := range claims {
-		if req := c.request(); req.Mode == pb.Mode_MODE_SHARED && req.MinHold.AsDuration() != 0 {
+		if req := &c.options().req; req.Mode == pb.Mode_MODE_SHARED && req.MinHold.AsDuration() != 0 {
 			err := fmt.Errorf("%w: MinHold requires an exclusive lock, but the claim is %s",
 				ErrInvalidArgument, c.describe())
 			return nil, &AcquireError{Lock: c.lock, Err: err}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/internal/skip"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -31,6 +32,12 @@ var (
 	ErrLeaseLost = errors.New("lease lost")
 	// ErrRevoked means that an operator revoked a lease or a queued request.
 	ErrRevoked = errors.New("revoked")
+	// ErrReplaced means that a job with [Latest] did not run, because a newer one has started. The
+	// message names that job.
+	ErrReplaced = errors.New("replaced")
+	// ErrNotRecorded means that the work of a job succeeded, but could not be recorded within 30 s.
+	// With [Once], the work may be repeated. With [Latest], an older job may still run.
+	ErrNotRecorded = skip.ErrNotRecorded
 	// ErrSessionNotFound means that the session expired or an operator ended it.
 	ErrSessionNotFound = errors.New("session not found")
 	// ErrClosed means that the session or client was closed.

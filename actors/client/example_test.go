@@ -71,16 +71,11 @@ func ExampleClient_WithLock() {
 			fmt.Println(machine, "sends the report")
 			return nil
 		}
-		err := c.WithLock(context.Background(), "report", sendReport, client.NoWait(), client.MinHold(time.Hour))
-		if errors.Is(err, client.ErrLocked) {
-			fmt.Println(machine, "skips it")
-		} else if err != nil {
+		if err := c.WithLock(context.Background(), "report", sendReport, client.Once("2026-12-28")); err != nil {
 			log.Fatal(err)
 		}
 	}
-	// Output:
-	// web-1 sends the report
-	// web-2 skips it
+	// Output: web-1 sends the report
 }
 
 func ExampleSession_Transact() {

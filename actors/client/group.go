@@ -17,12 +17,10 @@ type Group struct {
 	session *Session
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
-	// single is set by WithLock, whose work ends with its only lease. It is set before that lease
-	// is added.
-	single bool
 
 	// The remaining fields are guarded by session.mu.
 	leases []*Lease
+	single bool // set by WithLock, whose work ends with its only lease
 	// minHolds has, for each lock, the last lease with a minimum hold that has left the group.
 	minHolds map[string]*Lease
 }
@@ -87,11 +85,26 @@ func (g *Group) AcquireAll(ctx context.Context, claims ...Claim) error {
 		return err
 	}
 	for _, c := range claims {
+		if c.options().skips() {
+			return &AcquireError{Lock: c.lock, Err: errNeedsWork}
+		}
+	}
+	return g.acquireInOrder(ctx, claims)
+}
+
+func (g *Group) acquireInOrder(ctx context.Context, claims []Claim) error {
+	for _, c := range claims {
 		if _, err := g.Acquire(ctx, c.lock, c.opts...); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (g *Group) setSingle() {
+	g.session.mu.Lock()
+	defer g.session.mu.Unlock()
+	g.single = true
 }
 
 // add adds l to the group, unless the lease or the group has been canceled.
@@ -117,7 +130,21 @@ func (g *Group) Release(ctx context.Context) error { return g.release(ctx, false
 // started.
 func (g *Group) Abandon(ctx context.Context) error { return g.release(ctx, true) }
 
+// abandonInBackground is like Abandon, but does not wait. The session finishes the releases before
+// its next acquire, or when it closes.
+func (g *Group) abandonInBackground() {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	_ = g.Abandon(ctx)
+}
+
 func (g *Group) release(ctx context.Context, skipMinHold bool) error {
+	for _, l := range g.Leases() {
+		if err := l.checkNotPinned(); err != nil {
+			return err
+		}
+	}
+
 	// Stop all leases before releasing any. Otherwise a slow release could let another lease
 	// expire, and that lease would be reported as lost.
 	_ = g.stop() // each release reports its own loss
@@ -135,16 +162,28 @@ func (g *Group) release(ctx context.Context, skipMinHold bool) error {
 func (g *Group) stop() error {
 	g.session.mu.Lock()
 	defer g.session.mu.Unlock()
-	var losses []error
 	// Check all leases first, because stopping one cancels the group with its cause.
-	for _, l := range g.leases {
-		l.checkExpiry()
-		losses = append(losses, l.lost)
-	}
+	lost := g.lossLocked()
 	for _, l := range g.leases {
 		l.stop(errReleased)
 	}
 	g.cancel(errReleased)
+	return lost
+}
+
+// loss returns the losses so far, even those that a late timer has not noticed yet.
+func (g *Group) loss() error {
+	g.session.mu.Lock()
+	defer g.session.mu.Unlock()
+	return g.lossLocked()
+}
+
+func (g *Group) lossLocked() error {
+	var losses []error
+	for _, l := range g.leases {
+		l.checkExpiry()
+		losses = append(losses, l.lost)
+	}
 	return errors.Join(losses...)
 }
 

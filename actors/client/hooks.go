@@ -12,7 +12,9 @@ func init() {
 	hooks.ClusterStatus = clusterStatus
 	hooks.Detach = (*Session).detach
 	hooks.TotalWait = (*Session).totalWait
-	hooks.AbortLogger = abortLogger
+	hooks.JobLogger = jobLogger
+	hooks.NewSessionFor = (*Client).newSessionFor
+	hooks.NewPlan = func(c *Client, claims []Claim) (any, error) { return newPlan(c, claims) }
 	hooks.NextExtension = (*Lease).nextExtension
 	hooks.Expire = (*Lease).expireNow
 	hooks.OnLongWait = onLongWait

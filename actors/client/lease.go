@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -34,6 +35,7 @@ type Lease struct {
 	margin  time.Duration
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
+	pinned  atomic.Bool // a job with Latest or Once has yet to write under it
 
 	// The remaining fields are guarded by session.mu.
 	deadline time.Time
@@ -204,6 +206,9 @@ func (l *Lease) Release(ctx context.Context) error { return l.release(ctx, false
 func (l *Lease) Abandon(ctx context.Context) error { return l.release(ctx, true) }
 
 func (l *Lease) release(ctx context.Context, skipMinHold bool) error {
+	if err := l.checkNotPinned(); err != nil {
+		return err
+	}
 	s := l.session
 	s.mu.Lock()
 	l.checkExpiry()
@@ -236,6 +241,21 @@ func (l *Lease) release(ctx context.Context, skipMinHold bool) error {
 		}
 	}
 	return lost
+}
+
+func (l *Lease) checkNotPinned() error {
+	if l.pinned.Load() {
+		return fmt.Errorf("release %q: %w: a lock with Latest or Once is held until the work ends",
+			l.Lock(), ErrInvalidArgument)
+	}
+	return nil
+}
+
+// superseded records that a later holder has written to the built-in store.
+func (l *Lease) superseded() {
+	l.session.mu.Lock()
+	defer l.session.mu.Unlock()
+	l.ended()
 }
 
 // expireNow implements unsupported.Expire.

@@ -30,7 +30,7 @@ type Session struct {
 	base   context.Context // see leaseParent
 	turn   chan struct{}   // full while an acquire is in progress (step 3)
 
-	abortLog  *slog.Logger // see abortLogger
+	jobLog    *slog.Logger // see jobLogger
 	closeOnce *closeOnce
 
 	mu        sync.Mutex // also guards the session's leases and groups
@@ -57,13 +57,16 @@ func (c *Client) NewSession(ctx context.Context, name string, opts ...SessionOpt
 	for _, opt := range opts {
 		opt(o)
 	}
+	if err := o.addReserved(); err != nil {
+		return nil, fmt.Errorf("open session %q: %w", name, err)
+	}
 	req := &o.req
 	s := &Session{
 		client:    c,
 		name:      name,
 		ttl:       cmp.Or(req.Ttl.AsDuration(), defaultSessionTTL),
 		turn:      make(chan struct{}, 1),
-		abortLog:  cmp.Or(o.abortLog, c.log),
+		jobLog:    cmp.Or(o.jobLog, c.log),
 		closeOnce: newCloseOnce(),
 		leases:    make(map[string]*Lease),
 	}

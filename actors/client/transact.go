@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"time"
 )
 
@@ -72,7 +70,7 @@ func (s *Session) logAbort(n int, err error) {
 	if n != manyAborts {
 		return
 	}
-	s.abortLog.Warn("a job has been a deadlock victim many times in a row; run fewer jobs at once, "+
+	s.jobLog.Warn("a job has been a deadlock victim many times in a row; run fewer jobs at once, "+
 		"with a count in the scheduler or a semaphore among the locks taken first",
 		"session", s.name, "aborts", n, "error", err)
 }
@@ -139,47 +137,6 @@ func (s *Session) endFunction(g *Group) {
 	delete(s.running, g)
 	if len(s.running) == 0 && s.idle != nil {
 		close(s.idle)
-	}
-}
-
-// WithLock opens a session named after the program, acquires the lock, calls fn and closes the
-// session. The context passed to fn is canceled when ctx is done, the lease is lost or released, or
-// the client is closed. If fn passes that context to a nested WithLock for the same lock, the
-// nested call returns [ErrAlreadyHeld] instead of waiting forever.
-//
-// Each call has its own session, so the service cannot detect a deadlock between nested calls. Two
-// jobs that nest the same locks in opposite orders wait until a context is done. To hold several
-// locks, use [Session.Transact] or [Session.AcquireAll].
-//
-// WithLock starts over if the session expires or is ended by force while waiting for the lock, but
-// not after any other revocation. It calls fn at most once. If the acquire fails, WithLock returns
-// the error of [Session.Acquire]. Otherwise it returns the error of fn, joined with [ErrLeaseLost]
-// if the lease was lost.
-func (c *Client) WithLock(
-	ctx context.Context, lock string, fn func(context.Context, *Lease) error, opts ...Option,
-) error {
-	for attempt := 1; ; attempt++ {
-		s, err := c.NewSession(ctx, filepath.Base(os.Args[0]))
-		if err != nil {
-			return err
-		}
-		called := false
-		err = s.TransactAndClose(ctx, func(ctx context.Context, g *Group) error {
-			g.single = true
-			l, err := g.Acquire(ctx, lock, opts...)
-			if err != nil {
-				return err
-			}
-			called = true
-			return fn(ctx, l)
-		})
-
-		lost := errors.Is(err, ErrLeaseLost) || errors.Is(err, ErrSessionNotFound)
-		startOver := lost && !called && !errors.Is(err, ErrRevoked)
-		if !startOver {
-			return err
-		}
-		sleep(ctx, backoff(attempt))
 	}
 }
 

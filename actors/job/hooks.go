@@ -1,6 +1,7 @@
 package job
 
 import (
+	"context"
 	"log/slog"
 	"time"
 
@@ -10,6 +11,22 @@ import (
 
 // These are unexported functions of package client, which documents them.
 var (
-	abortLogger = hooks.AbortLogger.(func(*slog.Logger) client.SessionOption)
-	totalWait   = hooks.TotalWait.(func(*client.Session) time.Duration)
+	jobLogger = hooks.JobLogger.(func(*slog.Logger) client.SessionOption)
+	totalWait = hooks.TotalWait.(func(*client.Session) time.Duration)
 )
+
+// A plan takes a job through the steps around its work. Package client documents its methods.
+type plan interface {
+	NewSession(ctx context.Context, name string, opts ...client.SessionOption) (*client.Session, error)
+	Acquire(ctx context.Context, g *client.Group) error
+	Started()
+	Finish(g *client.Group, succeeded bool) error
+}
+
+func newPlan(c *client.Client, claims []client.Claim) (plan, error) {
+	p, err := hooks.NewPlan.(func(*client.Client, []client.Claim) (any, error))(c, claims)
+	if err != nil {
+		return nil, err
+	}
+	return p.(plan), nil
+}

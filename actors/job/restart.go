@@ -14,11 +14,12 @@ type restartState struct {
 	reported bool  // the job has sent Done
 	earlier  error // why a restart repeated the work, or nil
 	restarts int   // after a panic
-	totals   totals
+	progress progress
 }
 
-// totals are the figures for Done. Each worker adds to them, and owns them until it has ended.
-type totals struct {
+// progress is what a job's workers pass on to each other. Each owns it until it has ended.
+type progress struct {
+	plan     plan // keeps the job's place in the order of arrival; nil until a worker needs it
 	attempts int
 	waited   time.Duration
 }

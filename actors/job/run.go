@@ -1,10 +1,8 @@
 package job
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"slices"
 	"time"
 
@@ -39,12 +37,7 @@ const (
 // escalates, its own supervisor must restart or stop it: resuming it leaves the job suspended.
 func Run(c *client.Client, t Task, opts ...client.SessionOption) actor.Producer {
 	t.Locks = slices.Clone(t.Locks)
-	open := func(ctx context.Context, log *slog.Logger) (*client.Session, error) {
-		// A client logs nothing by default, but an actor system always has a logger.
-		opts := append(slices.Clip(opts), abortLogger(log))
-		return c.NewSession(ctx, t.Name, opts...)
-	}
-	return func() actor.Actor { return &jobActor{task: t, open: open} }
+	return func() actor.Actor { return &jobActor{client: c, task: t, opts: opts} }
 }
 
 // Internal messages to a jobActor, apart from *child. They can outlive the incarnation that they
@@ -62,8 +55,9 @@ type (
 // it does that in the child's Terminated message instead. Only a parent learns reliably that an
 // actor has stopped or failed, so the job must keep receiving until then.
 type jobActor struct {
+	client       *client.Client
 	task         Task
-	open         opener
+	opts         []client.SessionOption
 	self         *actor.PID
 	worker       *worker // nil if an earlier incarnation has sent Done
 	child        *child  // nil unless the task's actor is running
@@ -134,12 +128,13 @@ func (a *jobActor) start(ctx actor.Context) {
 
 	a.self = ctx.Self()
 	a.worker = &worker{
-		task:   a.task,
-		open:   a.open,
-		log:    ctx.Logger(),
-		system: ctx.ActorSystem(),
-		job:    a.self,
-		totals: &state.totals,
+		client:   a.client,
+		task:     a.task,
+		opts:     a.opts,
+		log:      ctx.Logger(),
+		system:   ctx.ActorSystem(),
+		job:      a.self,
+		progress: &state.progress,
 	}
 	a.worker.start()
 }
@@ -219,7 +214,7 @@ func (a *jobActor) restart(ctx actor.Context) {
 	// The restart is for a sibling's failure. It repeats only a task that it has interrupted.
 	err := a.worker.err
 	lostLease := errors.Is(err, client.ErrLeaseLost) && !errors.Is(err, client.ErrDeadlock)
-	endedByItself := err == nil || (a.worker.called && lostLease)
+	endedByItself := err == nil || errors.Is(err, client.ErrNotRecorded) || (a.worker.called && lostLease)
 	if endedByItself {
 		a.finish(ctx)
 		return
@@ -258,8 +253,13 @@ func (a *jobActor) report(ctx actor.Context) {
 	}
 
 	if hasParent(ctx) {
-		done := &Done{Name: a.task.Name, Err: err, Attempts: state.totals.attempts, Waited: state.totals.waited}
-		ctx.Send(ctx.Parent(), done)
+		ctx.Send(ctx.Parent(), &Done{
+			Name:     a.task.Name,
+			Err:      err,
+			Skipped:  a.worker.skipped && err == nil,
+			Attempts: state.progress.attempts,
+			Waited:   state.progress.waited,
+		})
 	} else if err != nil {
 		ctx.Logger().Error("job without a parent failed", "job", a.task.Name, "error", err)
 	}

@@ -20,6 +20,9 @@ type Task struct {
 	// are taken in name order, and the job holds the first while it waits for the next. Identical
 	// claims count once. If two claims on a lock differ, the job fails with
 	// [client.ErrInvalidArgument].
+	//
+	// With [client.Latest] on its lock, a task gives way to newer ones. With [client.Once], it is
+	// skipped if it has already succeeded for a value.
 	Locks []client.Claim
 
 	// Timeout limits each wait before the work begins: for the session and all of Locks together.
@@ -80,20 +83,26 @@ func (t *Task) validate() error {
 type Done struct {
 	Name string
 
-	// Err is nil if Func returned nil, or the actor stopped by itself, and no lease is known to
-	// have been lost. If the work panicked and no restart succeeded, Err wraps only a
-	// [*PanicError]. Otherwise it has the error of Func or of the wait for Locks, and matches:
+	// Err is nil if Func returned nil, the actor stopped by itself or the work was skipped, and no
+	// lease is known to have been lost. If the work panicked and no restart succeeded, Err wraps only
+	// a [*PanicError]. Otherwise it has the error of Func or of the wait for Locks, and matches:
 	//
 	//   - [client.ErrLeaseLost] if a lease was lost, so the work may have been unprotected;
 	//   - [client.ErrSessionNotFound] if the session expired while Func was waiting for a lock;
 	//   - [context.DeadlineExceeded] if the Timeout passed;
 	//   - [context.Canceled] if the job was stopped while it was waiting, or running an actor;
-	//   - [client.ErrLocked] if a lock was not free in time.
+	//   - [client.ErrLocked] if a lock was not free in time;
+	//   - [client.ErrReplaced] if a newer job with [client.Latest] has started;
+	//   - [client.ErrNotRecorded] if the work succeeded, but Latest or Once could not record that.
 	//
 	// A job that was interrupted never reports ErrLocked, which could pass for "another job has done
 	// it". Err matches the cause of the interruption instead. That is [client.ErrDeadlock] for a
 	// victim that could not get its locks again.
 	Err error
+
+	// Skipped reports whether the work was skipped, because it had already succeeded for the value
+	// of [client.Once]. Err is nil then.
+	Skipped bool
 
 	// Attempts is how often the job has begun to acquire its locks. It is 1 for an undisturbed job,
 	// and grows each time the job starts over: as a deadlock victim, after a restart, or in a new

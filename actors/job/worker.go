@@ -13,6 +13,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/internal/skip"
 )
 
 const (
@@ -27,13 +28,11 @@ var (
 	errActorStopping = errors.New("the task's actor began to stop")
 )
 
-// An opener opens a session for a job that logs to log.
-type opener func(ctx context.Context, log *slog.Logger) (*client.Session, error)
-
 // A worker is the goroutine that runs a task.
 type worker struct {
+	client *client.Client
 	task   Task
-	open   opener
+	opts   []client.SessionOption
 	log    *slog.Logger
 	system *actor.ActorSystem
 	job    *actor.PID
@@ -43,9 +42,10 @@ type worker struct {
 	done    chan struct{}
 
 	// The goroutine owns these until it closes done.
-	totals       *totals
+	progress     *progress
 	waitingSince time.Time // when the current wait for the task's locks began
 	called       bool      // the last attempt got as far as the work
+	skipped      bool      // the work has already succeeded for the value of Once
 	deadlock     error     // why the work was interrupted and had to be repeated, or nil
 	err          error
 	panicked     *PanicError
@@ -92,7 +92,7 @@ func isClosed(c <-chan struct{}) bool {
 
 // run sets w.err or w.panicked. It ends after the task's session has been closed.
 func (w *worker) run(ctx context.Context) {
-	if err := w.task.validate(); err != nil {
+	if err := w.prepare(); err != nil {
 		w.err = err
 		return
 	}
@@ -125,8 +125,20 @@ func (w *worker) run(ctx context.Context) {
 		case <-time.After(startOverDelay):
 		case <-ctx.Done():
 		}
-		w.totals.waited += time.Since(start)
+		w.progress.waited += time.Since(start)
 	}
+}
+
+// prepare checks the task and makes its plan, unless an earlier worker has done that.
+func (w *worker) prepare() (err error) {
+	if w.progress.plan != nil {
+		return nil
+	}
+	if err := w.task.validate(); err != nil {
+		return err
+	}
+	w.progress.plan, err = newPlan(w.client, w.task.Locks)
+	return err
 }
 
 // runSession runs the task in a new session.
@@ -134,12 +146,14 @@ func (w *worker) runSession(ctx context.Context) error {
 	waitCtx, cancel := w.waitContext(ctx)
 	defer cancel()
 	start := time.Now()
-	session, err := w.open(waitCtx, w.log)
-	w.totals.waited += time.Since(start)
+	// A client logs nothing by default, but an actor system always has a logger.
+	opts := append(slices.Clip(w.opts), jobLogger(w.log))
+	session, err := w.progress.plan.NewSession(waitCtx, w.task.Name, opts...)
+	w.progress.waited += time.Since(start)
 	if err != nil {
 		return err
 	}
-	defer func() { w.totals.waited += totalWait(session) }()
+	defer func() { w.progress.waited += totalWait(session) }()
 	defer w.closeSession(session)
 	return session.TransactAndClose(ctx, w.attempt)
 }
@@ -155,21 +169,22 @@ func (w *worker) closeSession(s *client.Session) {
 
 // attempt acquires the task's locks and does its work. ctx is the context of g.
 func (w *worker) attempt(ctx context.Context, g *client.Group) error {
-	w.totals.attempts++
+	w.progress.attempts++
 	if w.called { // a deadlock victim is starting over
 		w.waitingSince = time.Now()
 	}
 	w.called = false
-	if err := w.acquireLocks(ctx, g); err != nil {
-		// With a canceled context, the releases continue in the background.
-		canceled, cancel := context.WithCancel(context.Background())
-		cancel()
-		_ = g.Abandon(canceled)
+	err := w.acquireLocks(ctx, g)
+	w.skipped = errors.Is(err, skip.ErrDone)
+	if w.skipped {
+		return nil
+	}
+	if err != nil {
 		return err
 	}
 
 	w.called = true
-	err := w.work(ctx, g)
+	err = w.workAndRecord(ctx, g)
 	if cause := context.Cause(ctx); errors.Is(cause, client.ErrDeadlock) {
 		w.deadlock = cause
 	}
@@ -179,10 +194,8 @@ func (w *worker) attempt(ctx context.Context, g *client.Group) error {
 func (w *worker) acquireLocks(ctx context.Context, g *client.Group) error {
 	waitCtx, cancel := w.waitContext(ctx)
 	defer cancel()
-	if err := g.AcquireAll(waitCtx, w.task.Locks...); err != nil {
-		return notLockedIfCanceled(ctx, err)
-	}
-	return context.Cause(ctx)
+	err := w.progress.plan.Acquire(waitCtx, g)
+	return notLockedIfCanceled(ctx, err)
 }
 
 func (w *worker) waitContext(ctx context.Context) (context.Context, context.CancelFunc) {
@@ -190,6 +203,19 @@ func (w *worker) waitContext(ctx context.Context) (context.Context, context.Canc
 		return ctx, func() {}
 	}
 	return context.WithDeadline(ctx, w.waitingSince.Add(w.task.Timeout))
+}
+
+// workAndRecord does the work, and finishes the plan even if the work panics.
+func (w *worker) workAndRecord(ctx context.Context, g *client.Group) (err error) {
+	succeeded := false
+	defer func() {
+		if failure := w.progress.plan.Finish(g, succeeded); failure != nil {
+			err = failure
+		}
+	}()
+	err = w.work(ctx, g)
+	succeeded = err == nil && w.panicked == nil
+	return err
 }
 
 // work runs the task's function or actor, and reports it if it is slow to stop.
@@ -213,6 +239,7 @@ func (w *worker) work(ctx context.Context, g *client.Group) error {
 	defer disarm()
 
 	if w.task.Func != nil {
+		w.progress.plan.Started()
 		return w.task.Func(ctx, g)
 	}
 	return w.runChild(ctx, g, stopping.Done(), func() { markStopping(errActorStopping) })
@@ -243,7 +270,12 @@ func (w *worker) runChild(ctx context.Context, g *client.Group, stopping <-chan 
 		return errors.Join(fmt.Errorf("the Actor function of task %q returned nil", w.task.Name), context.Cause(ctx))
 	}
 	id := w.job.Id + "/" + childName
-	c := &child{ctx: ctx, props: onStopping(props, id, markStopping), ended: make(chan struct{})}
+	c := &child{
+		ctx:     ctx,
+		props:   onStopping(props, id, markStopping),
+		spawned: w.progress.plan.Started,
+		ended:   make(chan struct{}),
+	}
 	r := newReaper(w.system, id)
 	defer r.close()
 	go w.send(c) // a synchronized dispatcher must not run the job on this goroutine

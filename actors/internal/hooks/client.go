@@ -10,7 +10,9 @@ var (
 	ClusterStatus any // func(context.Context, Config) (*pb.ClusterStatus, []error, error)
 	Detach        any // func(*Session)
 	TotalWait     any // func(*Session) time.Duration
-	AbortLogger   any // func(*slog.Logger) SessionOption
+	JobLogger     any // func(*slog.Logger) SessionOption
+	NewSessionFor any // func(*Client, context.Context, *skip.Turn, string, ...SessionOption) (*Session, error)
+	NewPlan       any // func(*Client, []Claim) (plan any, err error)
 	NextExtension any // func(*Lease) <-chan struct{}
 	Expire        any // func(*Lease)
 	OnLongWait    any // func(func(lock string, waited time.Duration, resp *AcquireResponse)) Option

@@ -1,0 +1,132 @@
+package job_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+
+	"github.com/asynkron/protoactor-go/actor"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/job"
+)
+
+// withWork returns tasks whose work is fn: as a function, and as an actor that then stops.
+func withWork(fn func()) map[string]job.Task {
+	receive := func(ctx actor.Context) {
+		if _, ok := ctx.Message().(*actor.Started); ok {
+			fn()
+			ctx.Stop(ctx.Self())
+		}
+	}
+	return map[string]job.Task{
+		"Func": {Func: func(context.Context, *client.Group) error {
+			fn()
+			return nil
+		}},
+		"Actor": {Actor: func(*client.Group) *actor.Props { return actor.PropsFromFunc(receive) }},
+	}
+}
+
+// results waits for n jobs to end, and returns their results by name.
+func (p *parent) results(n int) map[string]*job.Done {
+	p.t.Helper()
+	results := make(map[string]*job.Done)
+	for range 2 * n {
+		if done, ok := p.next().(*job.Done); ok {
+			results[done.Name] = done
+		}
+	}
+	wantEqual(p.t, "results", len(results), n)
+	return results
+}
+
+func TestOnceRunsUntilTheWorkSucceeds(t *testing.T) {
+	var runs int
+	failOnce := func() {
+		runs++
+		if runs == 1 {
+			panic("failure")
+		}
+	}
+	for kind, task := range withWork(failOnce) {
+		inBubble(t, func(t *testing.T, h *harness) {
+			runs = 0
+			p := h.newParent()
+			holder := h.hold("holder", "a")
+			task.Locks = []client.Claim{client.Lock("a", client.Once("v")), client.Lock("b", client.Limit(3))}
+			const jobs = 50
+			for i := range jobs {
+				task.Name = fmt.Sprint(kind, i)
+				p.run(task)
+			}
+			check(t, holder.Release(t.Context()))
+
+			skipped := 0
+			for _, done := range p.results(jobs) {
+				check(t, done.Err)
+				if done.Skipped {
+					skipped++
+				}
+			}
+			wantEqual(t, kind+" runs", runs, 2)
+			wantEqual(t, kind+" skipped", skipped, jobs-1)
+		})
+	}
+}
+
+func TestOnlyNewestTaskRuns(t *testing.T) {
+	var runs int
+	for kind, task := range withWork(func() { runs++ }) {
+		inBubble(t, func(t *testing.T, h *harness) {
+			runs = 0
+			p := h.newParent()
+			holder := h.hold("holder", "a")
+			task.Locks = []client.Claim{client.Lock("a", client.Latest())}
+			const jobs = 50
+			for i := range jobs {
+				task.Name = fmt.Sprint("job-", i)
+				p.run(task)
+			}
+			check(t, holder.Release(t.Context()))
+
+			results := p.results(jobs)
+			check(t, results["job-49"].Err)
+			delete(results, "job-49")
+			for _, done := range results {
+				wantError(t, done.Err, client.ErrReplaced)
+				wantEqual(t, "error", fmt.Sprint(done.Err), `acquire "a": replaced by the newer job "job-49"`)
+			}
+			wantEqual(t, kind+" runs", runs, 1)
+		})
+	}
+}
+
+func TestTaskWhoseActorIsNeverSpawnedReplacesNone(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		holder := h.hold("holder", "a")
+		locks := []client.Claim{client.Lock("a", client.Latest())}
+		p.run(job.Task{Name: "older", Locks: locks, Func: func(context.Context, *client.Group) error { return nil }})
+		p.run(job.Task{Name: "newer", Locks: locks, Actor: func(*client.Group) *actor.Props { return nil }})
+		check(t, holder.Release(t.Context()))
+		check(t, p.results(2)["older"].Err)
+	})
+}
+
+func TestRestartedTaskKeepsItsRank(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		locks := []client.Claim{client.Lock("a", client.Latest())}
+		fail := make(chan struct{})
+		p.run(job.Task{Name: "older", Locks: locks, Func: func(context.Context, *client.Group) error {
+			<-fail
+			panic("failure")
+		}})
+		p.run(job.Task{Name: "newer", Locks: locks, Func: func(context.Context, *client.Group) error { return nil }})
+		close(fail)
+		results := p.results(2)
+		check(t, results["newer"].Err)
+		wantEqual(t, "attempts of the older job", results["older"].Attempts, 2)
+	})
+}
