@@ -31,6 +31,8 @@ spec:
                 - run
                 - --lock=exports/daily
                 - --name=export
+                # Kubernetes may start a second pod for a Job whose first one has succeeded.
+                - --once=$(JOB_NAME)
                 - --wait=10m
                 - --verbose
                 - --
@@ -38,6 +40,10 @@ spec:
                 - -c
                 - echo "exporting with token ${LKACTOR_TOKEN:?}"
               env:
+                - name: JOB_NAME
+                  valueFrom:
+                    fieldRef:
+                      fieldPath: metadata.labels['batch.kubernetes.io/job-name']
                 - name: POD_NAMESPACE
                   valueFrom:
                     fieldRef: {fieldPath: metadata.namespace}

@@ -289,6 +289,9 @@ func (k *kubelet) startPod(p *pod, volumes map[string]string) {
 	expand := func(s string) string { return strings.NewReplacer(pairs...).Replace(s) }
 
 	fields := map[string]string{"metadata.name": p.Metadata.Name, "metadata.namespace": p.Metadata.Namespace}
+	for key, value := range p.Metadata.Labels {
+		fields["metadata.labels['"+key+"']"] = value
+	}
 	command := fmt.Sprintf("setpriv --reuid=%d --regid=%d --groups=%d --no-new-privs env -i PATH=%s:/bin",
 		user.RunAsUser, user.RunAsGroup, cmp.Or(user.FSGroup, user.RunAsGroup), k.dir)
 	for _, e := range c.Env {

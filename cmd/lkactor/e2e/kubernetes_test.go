@@ -73,6 +73,7 @@ func TestKubernetes(t *testing.T) {
 	defer stopLoad()
 	k.complete(k.startScript(runJob))
 	token := checkJobOutput(k, "export-now", 1)
+	k.complete(k.startScript(asAdmin + "lkactor once list exports/daily | grep -x export-now"))
 
 	k.complete(k.startScript(asAdmin + addUser +
 		"until lkactor run --api-key-file lkactor-secrets/reports.key --lock reports/a -- true; do sleep 0.5; done"))

@@ -43,6 +43,8 @@ func newCrontab(sh *shell, server, text string) crontab {
 	check(sh.t, err)
 	link := filepath.Join(sh.dir, "lkactor")
 	check(sh.t, os.Symlink(program, link))
+	// A test must not see the date change.
+	text = strings.ReplaceAll(text, "date -I", "date -I -d 2026-12-28")
 	c := crontab{shell: &shell{
 		t:       sh.t,
 		program: "/bin/sh",
@@ -84,10 +86,10 @@ func TestCrontabsRunJobOnceAndStaySilent(t *testing.T) {
 			cron.run(cron.command, 0, "^$") // a machine whose clock is late
 			sh.run("cat runs", 0, "^ran\n$")
 
-			sh.run("lkactor revoke --force --token 1 "+lock+"; echo 'exit 3' >job", 0, "")
+			sh.run("lkactor once forget "+lock+" 2026-12-28; echo 'exit 3' >job", 0, "")
 			cron.run(cron.command, 3, "^$")
 
-			sh.run("lkactor revoke --force --token 2 "+lock+"; echo 'sleep 1000' >job", 0, "")
+			sh.run("echo 'sleep 1000' >job", 0, "") // the failure is retried
 			cron.run(strings.Replace(cron.command, " 30m ", " 0.1s ", 1), 124, "timeout: sending signal")
 		})
 	}

@@ -1,7 +1,7 @@
 """The options latest and once, which decide under the lock whether a job's work should run.
 
 Jobs of all clients replace and skip each other through three keys of the exclusive lock in the
-built-in store. docs/reference/protocol.md describes the steps.
+built-in store. docs/reference/skipping.md describes the steps.
 """
 
 import json

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import pickle
+import subprocess
 import threading
 from collections import Counter
 
@@ -100,6 +101,28 @@ def test_newest_job_replaces_only_waiters_with_the_option(client):
     assert (error.lock, error.by.name) == ("a", "new")
     assert "replaced by the newer job 'new' (host " in str(error)
     assert not client.get_lock("a").locked
+
+
+def test_records_are_shared_with_the_run_command(server, client):
+    def run(*flags):
+        return subprocess.Popen(["lkactor", "run", "--lock", "a", "--name", "shell", *flags, "--", "false"])
+
+    assert outcome(client, once="v") == "ran"
+    assert run("--once", "v").wait(TIMEOUT) == 0
+    subprocess.run(["lkactor", "run", "--lock", "a", "--once", "w", "--", "true"], check=True, timeout=TIMEOUT)
+    assert isinstance(outcome(client, once="w"), lkactor.AlreadyDoneError)
+
+    with client.lock("a"):
+        older = enqueue(client, "older", latest=True)
+        newer = run("--latest")
+        server.await_counts("a", 1, 2)
+    assert (older.result(TIMEOUT).by.name, newer.wait(TIMEOUT)) == ("shell", 1)
+
+    with client.lock("a"):
+        older = run("--latest")
+        server.await_counts("a", 1, 1)
+        newer = enqueue(client, "newer", latest=True)
+    assert (older.wait(TIMEOUT), newer.result(TIMEOUT)) == (75, "ran")
 
 
 def test_job_gives_way_to_one_that_waits_for_an_earlier_lock(client):

@@ -17,9 +17,9 @@ import (
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/run/guard"
 )
 
-// acquire waits for the locks, in a session with the given TTL. If it becomes a deadlock victim or
-// loses a lease or its session, it starts over, which is safe because the job has not started.
-// Closing c closes the session.
+// acquire waits for the locks, in a session with the given TTL. If it becomes a deadlock victim,
+// gives way to a newer job, or loses a lease or its session, it starts over, which is safe because
+// the job has not started. Closing c closes the session.
 func (f *lockFlags) acquire(
 	ctx context.Context, c *client.Client, ttl time.Duration, stderr io.Writer,
 ) (*heldLocks, error) {
@@ -34,26 +34,31 @@ func (f *lockFlags) acquire(
 	}
 
 	checkTTL := sync.OnceFunc(func() { f.warnIfTooFar(c, stderr) })
+	turn := unsupported.NewTurn(c, f.skip)
 	var session *client.Session
 	for {
 		var err error
 		if session == nil || session.Err() != nil {
-			session, err = c.NewSession(ctx, f.name, client.SessionTTL(ttl), client.Metadata(f.metadata))
+			session, err = unsupported.NewSessionFor(ctx, c, turn, f.name, client.SessionTTL(ttl), client.Metadata(f.metadata))
+			if errors.Is(err, client.ErrSessionNotFound) {
+				continue
+			}
 			if err != nil {
 				return nil, err
 			}
 			checkTTL()
 		}
 
-		held := &heldLocks{session: session, locks: f.locks, ttl: ttl, clock: guard.NewConverter(ttl)}
-		err = held.acquireAll(ctx, f.minHold, options, clock)
+		held := &heldLocks{session: session, locks: f.locks, turn: turn, ttl: ttl, clock: guard.NewConverter(ttl)}
+		err = held.acquireAll(ctx, f, options, clock)
 		if err == nil {
 			return held, nil
 		}
 
 		held.abandon()
 		expired := errors.Is(err, client.ErrLeaseLost) && !errors.Is(err, client.ErrRevoked)
-		startOver := expired || errors.Is(err, client.ErrDeadlock) || errors.Is(err, client.ErrSessionNotFound)
+		startOver := expired || errors.Is(err, client.ErrDeadlock) || errors.Is(err, client.ErrSessionNotFound) ||
+			errors.Is(err, unsupported.ErrGiveWay)
 		if !startOver {
 			return nil, err
 		}
@@ -73,6 +78,7 @@ type heldLocks struct {
 	session *client.Session
 	group   *client.Group
 	locks   lockRequests
+	turn    *unsupported.Turn
 	ttl     time.Duration
 	clock   *guard.Converter
 	lostAt  time.Duration // on the clock of guard.Now, or 0
@@ -80,14 +86,13 @@ type heldLocks struct {
 	gaveUp bool
 }
 
-// acquireAll acquires the locks in order and then calls awaitMargin. It takes them one by one,
-// because the clock must know when each wait ends. If it fails, the caller must call abandon.
-func (h *heldLocks) acquireAll(
-	ctx context.Context, minHold time.Duration, options []client.Option, clock *waitClock,
-) error {
+// acquireAll acquires the locks in order, and returns nil if the job may start. It takes them one
+// by one, because the clock must know when each wait ends. If it fails, the caller must call
+// abandon.
+func (h *heldLocks) acquireAll(ctx context.Context, f *lockFlags, options []client.Option, clock *waitClock) error {
 	h.group, _ = h.session.AcquireAll(ctx) // an empty group, which cannot fail
 	for _, lock := range h.locks {
-		own := []client.Option{client.MinHold(minHold)}
+		own := []client.Option{client.MinHold(f.minHold)}
 		if lock.shared {
 			own = []client.Option{client.Shared(), client.Limit(lock.limit)}
 		}
@@ -96,6 +101,9 @@ func (h *heldLocks) acquireAll(
 		if err != nil {
 			return err
 		}
+	}
+	if err := h.decide(ctx, f.skip.Lock); err != nil {
+		return err
 	}
 	return h.awaitMargin(ctx)
 }

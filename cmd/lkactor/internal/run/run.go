@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/run/guard"
 )
@@ -38,6 +39,7 @@ func Commands() []*cobra.Command {
 
 func newRun() *cobra.Command {
 	var r runFlags
+	var skip skipFlags
 	cmd := &cobra.Command{
 		Use:   "run --lock NAME [flags] -- COMMAND...",
 		Short: "Run a command under locks",
@@ -56,10 +58,17 @@ The command's environment describes its lease:
 With several locks, including those of an enclosing run or acquire, only
 LKACTOR_LEASES is set. 'lkactor select' sets the others for one of the locks.
 
+--latest and --once apply to the job's only --lock. With --latest, only the last
+of the waiting jobs runs. With --once, the command runs until it has succeeded
+for VALUE on any machine; later jobs exit with 0. See 'lkactor once'.
+
 The exit code is that of the command. It is 75 if --wait or --max-queue ends the
-wait, and 79 if a lease was lost; see 'lkactor help exit-codes' for others.`,
+wait or a newer job replaces this one, and 79 if a lease was lost; see 'lkactor
+help exit-codes' for others.`,
 		Example: `  lkactor run --lock exports/daily -- ./export.sh
-  lkactor run --lock nightly --wait 0s --conflict-exit-code 0 -- ./nightly.sh
+  lkactor run --lock poll --wait 0s --conflict-exit-code 0 -- ./poll.sh
+  lkactor run --lock nightly --once "$(date +%F)" -- ./nightly.sh
+  lkactor run --lock deploy/prod --latest -- ./deploy.sh
   lkactor run --semaphore gpus=4 -- sh -c './train --gpu ${LKACTOR_SLOT:?}'
   lkactor run --lock tables/out --shared-lock tables/in \
     --semaphore db/pool=8 -- ./job.sh`,
@@ -73,13 +82,18 @@ wait, and 79 if a lease was lost; see 'lkactor help exit-codes' for others.`,
 			if err := r.complete(cmd, defaultSessionName(args[0]), cli.ProcessMetadata()); err != nil {
 				return err
 			}
+			var err error
+			r.skip, err = skip.config(cmd.Flags(), &r.lockFlags)
+			if err != nil {
+				return err
+			}
 			if r.conflictCode < 0 || r.conflictCode > maxExitCode {
 				return cli.Exitf(cli.ExitUsage, "--conflict-exit-code must be between 0 and 255")
 			}
-			mayGiveUp := r.hasWait || r.maxQueue > 0
+			mayGiveUp := r.hasWait || r.maxQueue > 0 || r.skip.Latest
 			if cmd.Flags().Changed("conflict-exit-code") && !mayGiveUp {
-				return cli.Exitf(cli.ExitUsage, "--conflict-exit-code requires --wait or --max-queue; to skip the "+
-					"command if a lock is held, add --wait 0s")
+				return cli.Exitf(cli.ExitUsage, "--conflict-exit-code requires --wait, --max-queue or --latest; "+
+					"to skip the command if a lock is held, add --wait 0s")
 			}
 			if err := guard.Check(); err != nil {
 				return cli.Exitf(cli.ExitConfig, "cannot track the command's processes: %w", err)
@@ -89,10 +103,11 @@ wait, and 79 if a lease was lost; see 'lkactor help exit-codes' for others.`,
 	}
 	f := cmd.Flags()
 	r.add(f)
+	skip.add(f)
 	f.DurationVar(&r.ttl, "ttl", 15*time.Second, "how long the locks stay held if this\nmachine dies")
 	f.StringVar(&r.name, "name", "", "session `NAME` (default: the command)")
 	f.IntVar(&r.conflictCode, "conflict-exit-code", cli.ExitLocked,
-		"exit with `N` if --wait or --max-queue ends\nthe wait; with 0, print nothing")
+		"exit with `N` instead of 75; with 0, print\nnothing")
 	f.SetInterspersed(false) // leave flags after the job's command to that command
 	return cmd
 }
@@ -126,7 +141,7 @@ func (r *runFlags) run(ctx context.Context, command []string, stderr io.Writer) 
 }
 
 // runJob acquires the locks, runs the job and releases the locks. An error means that the job never
-// started, unless the result is marked as lost.
+// started, unless the result is marked as lost. That also marks a success that was not recorded.
 func (r *runFlags) runJob(
 	ctx context.Context, signals *guard.Signals, command []string, stderr io.Writer,
 ) (guard.Result, error) {
@@ -140,11 +155,24 @@ func (r *runFlags) runJob(
 		return guard.Result{}, err
 	}
 	held, err := r.acquire(ctx, c, r.ttl, stderr)
+	if errors.Is(err, unsupported.ErrDone) {
+		if r.verbose {
+			cli.PrintLine(stderr, fmt.Sprintf("lkactor: skipped, because a job has already succeeded for %q under %q",
+				r.skip.Once, r.skip.Lock))
+		}
+		return guard.Result{}, nil
+	}
 	if err != nil {
 		return guard.Result{}, r.conflictExit(ctx, r.acquireExit(err))
 	}
 
-	job := guard.Job{Args: command, Env: jobEnvironment(parents, held), TTL: r.ttl, Deadline: held.guardDeadline}
+	job := guard.Job{
+		Args:     command,
+		Env:      jobEnvironment(parents, held),
+		TTL:      r.ttl,
+		Deadline: held.guardDeadline,
+		Started:  held.turn.Started,
+	}
 	result, err := job.Run(ctx, signals)
 	started := err == nil && result.StartError == ""
 	if !started {
@@ -152,6 +180,7 @@ func (r *runFlags) runJob(
 	} else if result.Lost {
 		held.expire()
 	}
+	recordErr := held.record(started && result.Code == 0 && !result.Lost)
 
 	// Close without releasing first, because only then does the service report a forced revocation.
 	closeErr := held.session.Close()
@@ -163,7 +192,7 @@ func (r *runFlags) runJob(
 	if !started {
 		return result, err
 	}
-	err = held.lossExit(result, closeErr)
+	err = cmp.Or(recordErr, held.lossExit(result, closeErr))
 	result.Lost = err != nil
 	return result, err
 }
