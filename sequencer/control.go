@@ -31,6 +31,7 @@ func newActor(h *Handle) *sequencerActor {
 	a.polls = polls.NewTable(polls.Config{
 		Admission: a.queue,
 		Respond:   a.reply,
+		OnPark:    a.reportParked,
 		OnTimeout: func(p *polls.Poll) { h.post(p) },
 	})
 	a.relay = relay.New(relay.Config{
@@ -69,46 +70,6 @@ func (a *sequencerActor) setMachine(m *machine.Machine) {
 	if a.children != nil {
 		m.MoveTo(a.children)
 	}
-}
-
-// handle handles a message whose sender is waiting, and returns the response, if any.
-func (a *sequencerActor) handle(message any) any {
-	switch msg := message.(type) {
-	case applyEntry:
-		return a.applyEntry(msg)
-	case restoreState:
-		a.follow()
-		a.machine.Stop()
-		a.setMachine(msg.state)
-	case becomeLeader:
-		a.config.Logger.Info("became the leader", "term", msg.term.Number)
-		a.lead(msg.term)
-	case enableVersion:
-		if a.term != nil {
-			a.term.version = min(msg.version, machine.ClusterVersion)
-		}
-
-	case getClock:
-		return a.feed.Clock(a.machine)
-	case startSnapshot:
-		return a.machine.Snapshot()
-	case readSnapshot:
-		records, err := msg.snapshot.Next()
-		return snapshotStep{records, err}
-	case closeSnapshot:
-		msg.snapshot.Close()
-
-	case getStats:
-		return a.stats()
-	case getReport:
-		return a.report()
-
-	case replayOperations:
-		for i := range msg.operations {
-			a.machine.Do(&msg.operations[i], &msg.results[i])
-		}
-	}
-	return nil
 }
 
 func (a *sequencerActor) stats() Stats {

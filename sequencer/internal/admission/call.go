@@ -6,7 +6,8 @@
 //
 //   - gives each user a fair share of every proposal (queue.go), by estimated cost (cost.go);
 //   - holds back keepalives that are not urgent, so that they share a proposal (keepalives.go);
-//   - rejects what would exceed the user's quota (quota.go).
+//   - rejects the commands that would exceed the user's quota (quota.go);
+//   - limits each user's queries and watches (reads.go).
 //
 // None of this is replicated, and none of it affects the result of a logged command.
 package admission

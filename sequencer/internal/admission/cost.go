@@ -3,8 +3,6 @@ package admission
 import (
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/internal/wire"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -13,8 +11,7 @@ import (
 
 // A lane's share of a proposal is measured in units of cost. One unit is roughly the work of an
 // uncontended acquire. Every member must apply a command once it is logged, so its cost is
-// estimated beforehand from the state. A query can be postponed at any time, so it needs no
-// estimate and is charged afterwards for what it returned.
+// estimated beforehand from the state.
 const (
 	// A proposal, or a lane's share of it, is full once its cost reaches the maximum.
 	maxProposalCost = 4096
@@ -29,9 +26,6 @@ const (
 	// a cycle within the last cycleMemory.
 	cycleEdgesPerUnit = 8
 	cycleMemory       = lease.Duration(time.Minute)
-
-	// maxReadBytes limits the responses to one user's queries between two proposals.
-	maxReadBytes = wire.MaxPageBytes
 )
 
 // fillShare returns the number of calls at the front of l that fill its share of a proposal, and
@@ -104,33 +98,3 @@ func (q *Queue) numLeases(sessionID string) int {
 func (q *Queue) ChargeCycle(call *Call) {
 	call.account.cycleProneUntil = q.machine.Now().Add(cycleMemory)
 }
-
-// MayBypass reports whether a new call may be answered without being added to the queue. That is so
-// for a query that overtakes none of its user's queued queries, if [Queue.MayRead] allows it.
-func (q *Queue) MayBypass(call *Call) bool {
-	if !request.Is(call.Request, request.Query) {
-		return false
-	}
-	user := q.bindAccount(call)
-	return len(user.reads.queue) == 0 && q.MayRead(call)
-}
-
-// MayRead reports whether the user of a query may get another response in this round.
-func (q *Queue) MayRead(call *Call) bool {
-	user := call.account
-	if user.readRound != q.round {
-		user.readRound = q.round
-		user.readBytes = 0
-	}
-	return user.readBytes < maxReadBytes
-}
-
-// ChargeRead charges the user of a query for its response, and for the cost that the machine or the
-// feed has reported.
-func (q *Queue) ChargeRead(call *Call, resp *pb.Response, cost int) {
-	call.account.readBytes += bytesPerUnit + proto.Size(resp) + cost
-}
-
-// NextRound lets every user read again. The caller must call it after each proposal that it has
-// applied.
-func (q *Queue) NextRound() { q.round++ }

@@ -118,23 +118,6 @@ func (q *Queue) reserveWrite(r *reservation, user *account, req *pb.WriteRequest
 	return nil
 }
 
-// MayWatch reports whether the user of a ListEvents call may park another one.
-func (q *Queue) MayWatch(call *Call) bool { return call.account.watches < call.account.quota.Watches }
-
-// StartWatch counts a ListEvents call as parked until [Queue.EndWatch]. If its user is at the
-// limit, StartWatch rejects the call and returns false.
-func (q *Queue) StartWatch(call *Call) bool {
-	if !q.MayWatch(call) {
-		q.reject(call, access.LimitError("watches", call.account.quota.Watches))
-		return false
-	}
-	call.account.watches++
-	return true
-}
-
-// EndWatch undoes a successful [Queue.StartWatch].
-func (q *Queue) EndWatch(call *Call) { call.account.watches-- }
-
 // Usage reports a user's consumption of one limit in its [access.Quota].
 type Usage struct {
 	User  string

@@ -26,8 +26,10 @@ const (
 type Config struct {
 	// Admission has admitted the calls, and limits their users' watches and reads.
 	Admission *admission.Queue
-	// Respond answers a call. If resp is nil, it reports instead that the call has been parked.
-	Respond func(call *admission.Call, resp *pb.Response)
+	// Respond answers a call.
+	Respond func(*admission.Call, *pb.Response)
+	// OnPark is called when a call has been parked.
+	OnPark func(*admission.Call)
 	// OnTimeout is called on another goroutine when a poll times out. The table's owner must then
 	// call [Table.Answer].
 	OnTimeout func(*Poll)
@@ -87,7 +89,8 @@ func (t *Table) AddAcquire(call *admission.Call, resp *pb.Response) {
 }
 
 // AddWatch parks a ListEvents call for which cursor has just returned resp, an empty page. If the
-// call must not wait, it responds with resp instead.
+// call must not wait, it responds with resp instead. If its user has too many watches,
+// [Config.Admission] rejects the call.
 func (t *Table) AddWatch(call *admission.Call, cursor *feed.Cursor, resp *pb.Response) {
 	timeout := min(call.Request.GetListEvents().PollTimeout.AsDuration(), maxEventPoll)
 	if timeout == 0 {
@@ -119,7 +122,7 @@ func (t *Table) answerAbandoned() {
 
 func (t *Table) park(p *Poll, timeout time.Duration) {
 	p.timer = time.AfterFunc(timeout, func() { t.config.OnTimeout(p) })
-	t.config.Respond(p.call, nil)
+	t.config.OnPark(p.call)
 }
 
 // Observe must be called for each event of the machine. An observer must not query the machine, so

@@ -37,6 +37,7 @@ func run(t *testing.T, test func(*harness)) {
 		h.Table = NewTable(Config{
 			Admission: h.queue,
 			Respond:   func(_ *admission.Call, resp *pb.Response) { h.record(resp) },
+			OnPark:    func(*admission.Call) { h.responses = append(h.responses, "parked") },
 			OnTimeout: func(p *Poll) { h.timeouts <- p },
 		})
 		h.SetMachine(h.fleet.Machine)
@@ -52,8 +53,6 @@ func run(t *testing.T, test func(*harness)) {
 func (h *harness) record(resp *pb.Response) {
 	var text string
 	switch {
-	case resp == nil:
-		text = "parked"
 	case resp.GetError() != nil:
 		text = resp.GetError().Reason.String()
 	case resp.GetAcquire() != nil:
