@@ -79,7 +79,7 @@ func (c *collector) admit(req *pb.Request, resp *pb.Response) *pb.Response {
 		return resp
 	}
 	err = c.x.reject(err)
-	if logged := request.Is(req, request.DescribesState); logged {
+	if request.Is(req, request.DescribesState) { // it was logged, so it may have had an effect
 		err = pb.Errorf(pb.Reason_REASON_OUTCOME_UNKNOWN, "the response was dropped: %v", err)
 	}
 	return err.Response()

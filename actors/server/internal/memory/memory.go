@@ -153,8 +153,8 @@ func (b *Buffer) Release() {
 }
 
 // grow adds n bytes to b. It returns an error if b would exceed SmallBytes and the user's buffers
-// are full. If reserved is set, b may also use the reserve.
-func (b *Buffer) grow(n int, reserved bool) *pb.Error {
+// are full. If mayReserve is set, b may also use the reserve.
+func (b *Buffer) grow(n int, mayReserve bool) *pb.Error {
 	if b.size+n <= SmallBytes {
 		b.force(n)
 		return nil
@@ -163,14 +163,12 @@ func (b *Buffer) grow(n int, reserved bool) *pb.Error {
 		b.size += n
 		return nil
 	}
-	if reserved {
-		if b.account.reserved.TryAdd(n, b.limit) {
-			b.size += n
-			b.reserved += n
-			return nil
-		}
+	if !mayReserve || !b.account.reserved.TryAdd(n, b.limit) {
+		return access.OverloadError("buffered_bytes", b.limit)
 	}
-	return access.OverloadError("buffered_bytes", b.limit)
+	b.size += n
+	b.reserved += n
+	return nil
 }
 
 // force adds n bytes without checking the limit.
