@@ -41,16 +41,6 @@ func Answer(state machine.Reader, req *pb.Request, at lease.Instant, user *acces
 	return resp, v.cost
 }
 
-// Replay is like [machine.Machine.ApplyWithEvents], but also answers a query, as for a user who
-// sees everything. A server logs no queries, but a generated or hand-written log may contain them.
-func Replay(m *machine.Machine, cmd *pb.Command) (*pb.Response, []*pb.Event) {
-	resp, events := m.ApplyWithEvents(cmd)
-	if req := cmd.GetRequest(); req != nil && resp == nil {
-		resp, _ = Answer(m.Reader(), req, m.Now(), access.Local())
-	}
-	return resp, events
-}
-
 func (v *view) query(req *pb.Request) *pb.Response {
 	switch op := req.Op.(type) {
 	case *pb.Request_Read:

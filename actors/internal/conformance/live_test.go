@@ -11,6 +11,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
 	"github.com/leasekeeper/lkactor/actors/internal/reference"
+	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/query"
@@ -86,8 +87,12 @@ type recorder struct {
 func (r *recorder) apply(cmd *pb.Command) outcome {
 	var events []*pb.Event
 	response := allPages(cmd, func(cmd *pb.Command) *pb.Response {
-		resp, caused := query.Replay(r.machine, cmd)
+		resp, caused := r.machine.ApplyWithEvents(cmd)
 		events = append(events, caused...)
+		// A server logs no queries, but a generated log has them.
+		if req := cmd.GetRequest(); req != nil && resp == nil {
+			resp, _ = query.Answer(r.machine.Reader(), req, r.machine.Now(), access.Local())
+		}
 		return resp
 	})
 	r.revision += uint64(len(events))
