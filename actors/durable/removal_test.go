@@ -1,13 +1,18 @@
 package durable
 
 import (
+	"bytes"
 	"os"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/leasekeeper/lkactor/actors/durable/internal/join"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/node"
 )
 
 // restartEmpty restarts a member on a new directory.
@@ -124,5 +129,90 @@ func TestNameThatHasReturnedStaysValid(t *testing.T) {
 		c.lead("a")
 		c.restartEmpty("c")
 		must(t, c.leader().ReplaceMember(ctx, "c", address("c")))
+	})
+}
+
+// A lossyNetwork drops some of Raft's messages.
+type lossyNetwork struct {
+	node.Network
+	drops func(*raftpb.Message) bool
+}
+
+func (n lossyNetwork) Send(m *raftpb.Message) {
+	if !n.drops(m) {
+		n.Network.Send(m)
+	}
+}
+
+// interruptRemoval starts a cluster of a and b in which L is held, and changes its leader while b
+// is being removed. Member b wins, commits its own removal and steps down, and a does not learn of
+// the commit. If stop is set, both members are stopped before the network recovers.
+func interruptRemoval(t *testing.T, stop bool) *cluster {
+	const healthy, responsesLost, commitLost = 0, 1, 2
+	var phase atomic.Int32
+	var committed atomic.Uint64
+	c := newStoppedCluster(t, "a", "b")
+	c.intercept = func(name string, network node.Network) node.Network {
+		return lossyNetwork{network, func(m *raftpb.Message) bool {
+			switch {
+			case phase.Load() == healthy:
+				return false
+			case name == "a":
+				return m.GetType() == raftpb.MsgPreVote // so that b wins
+			}
+			return phase.Load() == responsesLost || m.GetCommit() > committed.Load()
+		}}
+	}
+	c.startAll()
+	a := c.lead("a")
+	b := c.members["b"]
+	a.acquire("L")
+
+	committed.Store(a.applied())
+	phase.Store(responsesLost)
+	n := a.parts.node
+	removal := member.Change{Kind: member.Remove, Member: b.parts.self}
+	_ = n.ChangeMembers(t.Context(), n.View(), n.Members(), removal) // it cannot commit
+	eventually(t, "the loss of the leader", func() bool { return !a.isLeader() })
+	phase.Store(commitLost)
+	eventually(t, "b to remove itself", func() bool { return b.parts.node.Members().IsRemoved(b.parts.self.ID) })
+	equal(t, "members that a knows", len(n.Members().Members), 2)
+
+	if stop {
+		c.stopAll()
+	}
+	phase.Store(healthy)
+	return c
+}
+
+func TestRemovedVoterElectsTheLastOne(t *testing.T) {
+	t.Parallel()
+	runBubble(t, "running", func(t *testing.T) {
+		c := interruptRemoval(t, false)
+		equal(t, "holders", c.leader().lock("L").HolderCount, 1)
+		equal(t, "members", c.leader().memberList(), "a")
+	})
+	runBubble(t, "started again", func(t *testing.T) {
+		c := interruptRemoval(t, true)
+		a := c.start("a")
+		time.Sleep(10 * c.timeout)
+		equal(t, "a leads without b", a.isLeader(), false)
+		c.start("b")
+		equal(t, "holders", c.leader().lock("L").HolderCount, 1)
+		equal(t, "members", c.leader().memberList(), "a")
+	})
+}
+
+func TestLastVoterCanBeRestoredWithoutTheRemovedOne(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := interruptRemoval(t, true)
+		var backup bytes.Buffer
+		must(t, BackupDir(t.Context(), c.members["a"].dir, nil, &backup))
+		dir := tempDir(t)
+		must(t, restore(dir, backup.Bytes(), 1000))
+		a := start(t, dir, Config{})
+		equal(t, "holders", a.lock("L").HolderCount, 1)
+		equal(t, "token", a.acquire("new").Lease.Token, 1001)
 	})
 }

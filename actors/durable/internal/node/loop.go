@@ -177,7 +177,8 @@ func (l *loop) startDueWork() {
 		_ = l.raft.Campaign() // it never fails
 	}
 
-	if isLeader && l.announcedTerm != term {
+	mustAnnounce := isLeader && l.announcedTerm != term
+	if mustAnnounce && !l.changeIsPending() { // see change.go
 		if err := l.raft.Propose(l.config.Machine.TermStart(term)); err == nil {
 			l.announcedTerm = term
 		}
@@ -255,7 +256,8 @@ func (l *loop) handleReady() error {
 
 		// A leader may write its entries while its followers do: Raft counts the leader's own copy
 		// only after Advance. Any other member's messages promise that something is durable.
-		sendFirst := status.RaftState == raft.StateLeader && status.GetTerm() == l.syncedTerm
+		leadsSyncedTerm := status.RaftState == raft.StateLeader && status.GetTerm() == l.syncedTerm
+		sendFirst := leadsSyncedTerm && !l.changeIsPending() // see change.go
 		if sendFirst {
 			l.send(rd.Messages)
 		}
@@ -311,8 +313,6 @@ func (l *loop) write(rd raft.Ready) error {
 	}
 	return nil
 }
-
-func isChange(e *raftpb.Entry) bool { return e.GetType() == raftpb.EntryConfChange }
 
 // send passes messages to the network. Raft repeats those that are lost, except for a snapshot.
 func (l *loop) send(messages []*raftpb.Message) {
