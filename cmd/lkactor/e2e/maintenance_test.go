@@ -133,6 +133,19 @@ func TestCertificateRotationAndRollingRestart(t *testing.T) {
 	job.finish(0, "token=1")
 }
 
+func TestShrinkingToOneVoterWarns(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, onLoopback)
+	c.startMembers("lkactor", memberNames...)
+	c.awaitHealthy()
+	// An election can interrupt admin commands, which do not retry by themselves.
+	c.await("lkactor cluster transfer-leader a; lkactor cluster remove c", `\nb +\S+ +follower.*\n$|no such member`)
+	c.running["c"].stop()
+	const warning = `^lkactor: warning: "b" is one of only two voters`
+	c.await("lkactor cluster replace b "+c.peers["b"], warning)
+	c.await("lkactor cluster remove b", warning)
+}
+
 func TestCommandsWithFrozenMember(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, onLoopback)

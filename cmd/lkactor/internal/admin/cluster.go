@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"time"
@@ -47,11 +48,13 @@ func NewCluster() *cobra.Command {
 		clusterAction("remove NAME", "remove c",
 			"Remove a follower, and retire its name for good", cli.ExactArgs(1, "one name"),
 			func(ctx context.Context, admin cli.AdminConn, args []string) (clusterResponse, error) {
+				warnOfLastVoter(ctx, cmd.ErrOrStderr(), admin, args[0])
 				return admin.RemoveMember(ctx, &pb.RemoveMemberRequest{Name: args[0]})
 			}),
 		clusterAction("replace NAME HOST:PORT", "replace c locks-4:7421",
 			"Replace a lost member by a new server", cli.ExactArgs(2, "NAME and HOST:PORT"),
 			func(ctx context.Context, admin cli.AdminConn, args []string) (clusterResponse, error) {
+				warnOfLastVoter(ctx, cmd.ErrOrStderr(), admin, args[0])
 				return admin.ReplaceMember(ctx, &pb.ReplaceMemberRequest{Name: args[0], Address: args[1]})
 			}),
 		clusterAction("transfer-leader [NAME]", "transfer-leader b",
@@ -123,6 +126,27 @@ func clusterAction(use, example, short string, args cobra.PositionalArgs,
 		}
 		return printCluster(out, resp.GetCluster())
 	})
+}
+
+// warnOfLastVoter prints a warning if removing the named member would leave one voter. If the
+// leader changes meanwhile, the removed member may be the only one to learn of its removal.
+func warnOfLastVoter(ctx context.Context, stderr io.Writer, admin cli.AdminConn, name string) {
+	resp, err := admin.GetClusterStatus(ctx, new(pb.GetClusterStatusRequest))
+	if err != nil {
+		return // the change may still succeed, and otherwise reports the cause itself
+	}
+	var voters []string
+	for _, m := range resp.GetCluster().GetMembers() {
+		if m.Voter {
+			voters = append(voters, m.Name)
+		}
+	}
+	if len(voters) != 2 || !slices.Contains(voters, name) {
+		return
+	}
+	cli.PrintLine(stderr, fmt.Sprintf("lkactor: warning: %q is one of only two voters; if the leader changes "+
+		"during its removal, the other may need its vote, so keep it running on its data directory until "+
+		"'lkactor cluster status' shows that the change is complete and that there is a leader", name))
 }
 
 // checkLeader returns an error unless the cluster has a leader that can serve requests. Checking
