@@ -5,4 +5,15 @@
 // A single server is a cluster of one. It can grow by [Journal.AddMember] once it has been
 // restarted with [Config.Cluster]. [Verify], [BackupDir] and [Restore] work on the directory of a
 // member that is not running.
+//
+// # Names of protobuf files
+//
+// A program can register each path of a .proto file only once, and the etcd libraries that this
+// package imports use paths without a directory: auth.proto, etcdserver.proto, kv.proto,
+// membership.proto, raft.proto, raft_internal.proto, record.proto, rpc.proto and version.proto. A
+// program that has such a file too panics before main:
+//
+//	panic: proto: file "rpc.proto" is already registered
+//
+// Generate your code from a path with a directory, such as myjobs/v1/rpc.proto.
 package durable
