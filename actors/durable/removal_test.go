@@ -3,6 +3,7 @@ package durable
 import (
 	"bytes"
 	"os"
+	"path/filepath"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -41,6 +42,23 @@ func TestRemovedNameCannotBeAddedAgain(t *testing.T) {
 		c.start("d")
 		must(t, a.AddMember(t.Context(), "d", address("c")))
 		c.lead("d").acquire("L")
+	})
+}
+
+func TestRestoredClusterHasNoRemovedNames(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		old := newCluster(t, Config{})
+		leader := old.lead("a")
+		must(t, leader.RemoveMember(t.Context(), "c"))
+		backup := leader.backUp()
+		old.stopAll()
+
+		c := newStoppedCluster(t, "a", "b", "c")
+		_, err := Restore(filepath.Join(c.dir, "a"), bytes.NewReader(backup), 1000, Config{Member: "a"})
+		must(t, err)
+		c.startAll()
+		must(t, c.leader().AddMember(t.Context(), "c", address("c")))
 	})
 }
 

@@ -141,9 +141,7 @@ func TestShrinkingToOneVoterWarns(t *testing.T) {
 	// An election can interrupt admin commands, which do not retry by themselves.
 	c.await("lkactor cluster transfer-leader a; lkactor cluster remove c", `\nb +\S+ +follower.*\n$|no such member`)
 	c.running["c"].stop()
-	const warning = `^lkactor: warning: "b" is one of only two voters`
-	c.await("lkactor cluster replace b "+c.peers["b"], warning)
-	c.await("lkactor cluster remove b", warning)
+	c.await("lkactor cluster remove b", `^lkactor: warning: "b" is one of only two voters`)
 }
 
 func TestCommandsWithFrozenMember(t *testing.T) {

@@ -13,7 +13,8 @@ import (
 //
 //   - A new leader, which may be the member that is being removed, appends nothing after Raft's own
 //     first entry. Committing the change then proves that the other voter has its whole log.
-//   - A leader writes before it sends, so a crash cannot leave its log shorter than a follower's.
+//   - Once the change is in its store, a leader writes before it sends. A crash then cannot leave
+//     its log shorter than that of a follower that knows of the commit.
 
 // changeIsPending reports whether the store has a change of members that has not been applied.
 func (l *loop) changeIsPending() bool {

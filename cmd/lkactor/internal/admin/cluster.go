@@ -54,7 +54,6 @@ func NewCluster() *cobra.Command {
 		clusterAction("replace NAME HOST:PORT", "replace c locks-4:7421",
 			"Replace a lost member by a new server", cli.ExactArgs(2, "NAME and HOST:PORT"),
 			func(ctx context.Context, admin cli.AdminConn, args []string) (clusterResponse, error) {
-				warnOfLastVoter(ctx, cmd.ErrOrStderr(), admin, args[0])
 				return admin.ReplaceMember(ctx, &pb.ReplaceMemberRequest{Name: args[0], Address: args[1]})
 			}),
 		clusterAction("transfer-leader [NAME]", "transfer-leader b",
