@@ -46,7 +46,8 @@ type Client struct {
 
 var discardLogger = slog.New(slog.DiscardHandler)
 
-// New returns a Client that reaches a single engine through t. It panics if t is nil.
+// New returns a Client that reaches a single engine through t. It panics if t is nil. Most programs
+// get their Client from [Dial] or from an engine instead.
 //
 // If t has a method Logger() *slog.Logger, the client uses the result like [Config.Logger].
 func New(t Transport) *Client {

@@ -32,11 +32,12 @@ var (
 	ErrLeaseLost = errors.New("lease lost")
 	// ErrRevoked means that an operator revoked a lease or a queued request.
 	ErrRevoked = errors.New("revoked")
-	// ErrReplaced means that a job with [Latest] did not run, because a newer one has started. The
-	// message names that job.
+	// ErrReplaced means that a job with [Latest] did not start, or did not start over, because a
+	// newer one has started. The message names that job.
 	ErrReplaced = errors.New("replaced")
-	// ErrNotRecorded means that the work of a job succeeded, but could not be recorded within 30 s.
-	// With [Once], the work may be repeated. With [Latest], an older job may still run.
+	// ErrNotRecorded means that the work of a job succeeded, but its record was rejected or could
+	// not be written within 30 s, or that the work of a job with [Once] returned nil after it was
+	// canceled. With Once, the work may be repeated. With [Latest], an older job may still run.
 	ErrNotRecorded = skip.ErrNotRecorded
 	// ErrSessionNotFound means that the session expired or an operator ended it.
 	ErrSessionNotFound = errors.New("session not found")

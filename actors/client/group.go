@@ -19,8 +19,9 @@ type Group struct {
 	cancel  context.CancelCauseFunc
 
 	// The remaining fields are guarded by session.mu.
-	leases []*Lease
-	single bool // set by WithLock, whose work ends with its only lease
+	leases    []*Lease
+	workEnded bool // see endWork
+	single    bool // set by WithLock, whose work ends with its only lease
 	// minHolds has, for each lock, the last lease with a minimum hold that has left the group.
 	minHolds map[string]*Lease
 }
@@ -178,11 +179,21 @@ func (g *Group) loss() error {
 	return g.lossLocked()
 }
 
+// endWork reports whether no lease has been lost so far. If so, a later expiry is not a loss.
+func (g *Group) endWork() bool {
+	g.session.mu.Lock()
+	defer g.session.mu.Unlock()
+	g.workEnded = g.lossLocked() == nil
+	return g.workEnded
+}
+
 func (g *Group) lossLocked() error {
 	var losses []error
 	for _, l := range g.leases {
 		l.checkExpiry()
-		losses = append(losses, l.lost)
+		if !g.workEnded || !l.timedOut {
+			losses = append(losses, l.lost)
+		}
 	}
 	return errors.Join(losses...)
 }

@@ -29,7 +29,7 @@ func SessionTTL(ttl time.Duration) SessionOption {
 }
 
 // Metadata sets labels that appear in lists and events: at most 32 entries and 4,096 bytes. Keys
-// must not start with "lkactor.".
+// must not start with "lkactor.". [Latest] uses up to two of the entries.
 func Metadata(metadata map[string]string) SessionOption {
 	return func(o *sessionOptions) { o.req.Metadata = maps.Clone(metadata) }
 }
@@ -54,7 +54,7 @@ func (o *sessionOptions) addReserved() error {
 	return nil
 }
 
-// An Option configures [Session.Acquire]. An option with a zero number or duration has no effect.
+// An Option says how to acquire a lock. An option with a zero number or duration has no effect.
 type Option func(*acquireOptions)
 
 type acquireOptions struct {
@@ -118,7 +118,14 @@ func MinHold(d time.Duration) Option {
 // Latest lets the newest job win. A job that is granted its lock while a newer job with Latest is
 // waiting for it queues again. Once a newer job has started its work, the older ones return
 // [ErrReplaced] without running. A running job is never interrupted, and a waiter without Latest
-// neither replaces a job nor is replaced. The newest job is the last one to reach the service.
+// neither replaces a job nor is replaced.
+//
+// The newest job is the last one to open its session. Jobs that start at the same time do that in
+// any order, even if one actor has spawned them in turn. Of several pending jobs, start only the
+// newest.
+//
+// An older job may not learn that it is replaced until it is next granted the lock. Until then it
+// is an ordinary waiter, whose context can end the wait.
 //
 // Latest is for [Client.WithLock], [Client.WithLocks] and the Locks of a job.Task. It belongs on
 // the job's only exclusive lock, which the work cannot release early. No lock of the job may have
@@ -132,7 +139,8 @@ func Latest() Option {
 
 // Once skips the work, and returns nil, if a job has already succeeded under this lock with the
 // same value, such as a date. The value must be 1 to 64 bytes of UTF-8 without control characters.
-// The work succeeds if it returns nil and no lease is known to be lost.
+// The work succeeds if it returns nil and no lease is known to be lost. If its context has been
+// canceled by then, it may be incomplete, so the result is [ErrNotRecorded].
 //
 // If it is retried until it succeeds, the work runs at least once. It runs again only if its
 // success was not recorded (see [ErrNotRecorded]) or the record is gone. A lock keeps its last

@@ -115,7 +115,31 @@ func (p *plan) awaitTurn(ctx context.Context, g *Group) error {
 				return err
 			}
 		}
+		if err := p.standBy(ctx, g); err != nil {
+			return err
+		}
 	}
+}
+
+// standBy waits until a job that has given way may queue again. It fails like a wait in the queue.
+func (p *plan) standBy(ctx context.Context, g *Group) error {
+	ctx, stop := withCancelOf(ctx, g.ctx)
+	defer stop()
+	err := p.turn.StandBy(ctx)
+	if err == nil {
+		return nil
+	}
+	if ctx.Err() != nil {
+		err = fmt.Errorf("%w: %w: %w", contextError(ctx), ErrLocked, skip.ErrGiveWay)
+	}
+	return p.acquireError(err)
+}
+
+func (p *plan) acquireError(err error) error {
+	if replaced, ok := errors.AsType[*skip.ReplacedError](err); ok {
+		err = fmt.Errorf("%w by the newer job %s", ErrReplaced, describeSession(replaced.By))
+	}
+	return &AcquireError{Lock: p.lock, Err: err}
 }
 
 // decide returns nil if the work should run under the leases of g.
@@ -135,17 +159,14 @@ func (p *plan) decide(ctx context.Context, g *Group) error {
 		return cause
 	}
 
-	replaced, isReplaced := errors.AsType[*skip.ReplacedError](err)
 	switch {
 	case err == nil:
 		l.pinned.Store(true)
 		return nil
 	case errors.Is(err, skip.ErrDone), errors.Is(err, skip.ErrGiveWay):
 		return err
-	case isReplaced:
-		err = fmt.Errorf("%w by the newer job %s", ErrReplaced, describeSession(replaced.By))
 	}
-	return &AcquireError{Lock: p.lock, Err: err}
+	return p.acquireError(err)
 }
 
 // Started reports that the work has begun.
@@ -158,8 +179,9 @@ func (p *plan) Finish(g *Group, succeeded bool) error {
 		return nil
 	}
 	defer g.Lease(p.lock).pinned.Store(false)
-	succeeded = succeeded && g.loss() == nil
-	err := p.turn.Finish(succeeded)
+	interrupted := g.ctx.Err() != nil
+	succeeded = g.endWork() && succeeded
+	err := p.turn.Finish(succeeded, interrupted)
 	if err != nil && !succeeded {
 		g.session.jobLog.Warn("a job's start was not recorded", "session", g.session.name, "error", err)
 		return nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -95,6 +96,10 @@ func TestOnceRepeatsOnlyFailures(t *testing.T) {
 			<-ctx.Done()
 			return nil
 		}), client.ErrLeaseLost)
+		wantError(t, c.WithLock(timeout(t, time.Second), "a", func(ctx context.Context, _ *client.Lease) error {
+			<-ctx.Done()
+			return nil
+		}, client.Once("v")), client.ErrNotRecorded)
 		func() {
 			defer func() { _ = recover() }()
 			_ = run(func(context.Context, *client.Lease) error { panic(failure) })
@@ -276,6 +281,86 @@ func TestLatestGivesWayToJobThatWaitsForEarlierLock(t *testing.T) {
 		newer := startJob(t.Context(), c, pool, latest)
 		check(t, holder.Release(t.Context()))
 		wantEqual(t, "outcomes", <-older+" "+<-newer, "replaced ran")
+	})
+}
+
+// distant returns a client whose requests take the given time to arrive.
+func distant(t *testing.T, engine *actors.Engine, delay time.Duration) *client.Client {
+	return intercept(t, engine, func(_ *pb.Request, forward func() *pb.Response) *pb.Response {
+		time.Sleep(delay)
+		return forward()
+	})
+}
+
+func TestLatestGivesWayToJobThatIsBetweenItsLocks(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
+		holder := acquire(t, open(t, c, "holder"), "a")
+		pool := client.Lock("0-pool", client.Limit(2))
+		const delay = time.Second
+		older := startJob(t.Context(), c, pool, latest)
+		newer := startJob(t.Context(), distant(t, engine, delay), pool, latest)
+		eventually(t, "the newer job to get a slot", func() bool {
+			lock, _ := c.GetLock(t.Context(), "0-pool")
+			return lock.GetHolderCount() == 2
+		})
+		check(t, holder.Release(t.Context()))
+		wantEqual(t, "outcomes", <-older+" "+<-newer, "replaced ran")
+		time.Sleep(time.Minute) // for requests that are under way
+	})
+}
+
+// A pass through the queue takes longer than the time between two arrivals.
+func TestLatestMakesProgressWhileJobsKeepArriving(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
+		holder := acquire(t, open(t, c, "holder"), "a")
+		far := distant(t, engine, 50*time.Millisecond)
+		var jobs []<-chan string
+		for second := range 60 {
+			if second == 15 {
+				check(t, holder.Release(t.Context()))
+			}
+			jobs = append(jobs, startJob(t.Context(), far, latest))
+			time.Sleep(time.Second)
+		}
+		var outcomes []string
+		for _, job := range jobs {
+			outcomes = append(outcomes, <-job)
+		}
+		if first := slices.Index(outcomes, "ran"); first < 14 || first > 35 || outcomes[59] != "ran" {
+			t.Errorf("the outcomes are %q", outcomes)
+		}
+	})
+}
+
+func TestJobThatStandsByEndsLikeWaiter(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		blocker := acquire(t, open(t, c, "blocker"), "1-other")
+		pool := client.Lock("0-pool", client.Limit(3))
+		holder := acquire(t, open(t, c, "holder"), "a")
+		impatient := inBackground(func() error {
+			return c.WithLocks(timeout(t, time.Minute), []client.Claim{pool, latest}, nil)
+		})
+		patient := startJob(t.Context(), c, pool, latest)
+		newest := startJob(timeout(t, time.Hour), c, pool, client.Lock("1-other", client.Shared()), latest)
+		check(t, holder.Release(t.Context()))
+
+		wantError(t, <-impatient, context.DeadlineExceeded, client.ErrLocked)
+		wantLock(t, c, "a", "")
+		wantMessage(t, errors.New(<-newest), "deadline exceeded")
+		wantEqual(t, "the last live job", <-patient, "ran")
+		check(t, blocker.Release(t.Context()))
+	})
+}
+
+func TestExpiryAfterTheWorkIsNoLoss(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, _ *client.Client) {
+		link, c := newLink(t, transportOf(engine))
+		check(t, c.WithLock(t.Context(), "a", func(context.Context, *client.Lease) error {
+			link.dropRequests.Store(true)
+			time.AfterFunc(defaultTTL+time.Second, func() { link.dropRequests.Store(false) })
+			return nil
+		}, client.Once("v")))
+		wantEqual(t, "values", readKey(t, c, "lkactor.once"), "v")
 	})
 }
 

@@ -21,8 +21,9 @@ type Task struct {
 	// claims count once. If two claims on a lock differ, the job fails with
 	// [client.ErrInvalidArgument].
 	//
-	// With [client.Latest] on its lock, a task gives way to newer ones. With [client.Once], it is
-	// skipped if it has already succeeded for a value.
+	// With [client.Latest] on its lock, a task gives way to those that reach the service later. Jobs
+	// that are spawned together reach it in any order, so spawn only the newest of them. With
+	// [client.Once], a task is skipped if it has already succeeded for a value.
 	Locks []client.Claim
 
 	// Timeout limits each wait before the work begins: for the session and all of Locks together.
@@ -32,8 +33,9 @@ type Task struct {
 	// Func does the work, on its own goroutine. g has the leases on Locks, and Func may acquire
 	// more through it, in any order. ctx is canceled when a lease is lost or the job is stopped.
 	//
-	// Func may also release a lease early and go on; see [client.Group]. The job then cannot report
-	// a forced revocation of that lease since the last keepalive.
+	// Func may also release a lease early and go on, unless it has Latest or Once; see
+	// [client.Group]. The job then cannot report a forced revocation of that lease since the last
+	// keepalive.
 	//
 	// If Func returns an error after the job became a deadlock victim, all leases are released and
 	// Func is called again. Nothing is rolled back, so a Func that acquires locks must be safe to
@@ -54,7 +56,8 @@ type Task struct {
 	//
 	// A failure of the child counts as a panic of Func, so the child is never restarted under the
 	// same leases. It supervises its own children as usual. A child that stops itself has
-	// succeeded, so one that gives up must panic or report that to the scheduler.
+	// succeeded, so one that gives up must panic or report that to the scheduler. Stopping is part of
+	// the work: if the job is canceled before the child has terminated, the work was interrupted.
 	//
 	// The job forwards the messages that it receives to its own parent, so the child can report to
 	// the scheduler through ctx.Parent(). They arrive before Done. Like any actor, a job that is

@@ -19,10 +19,11 @@ type (
 	ReplacedError = skip.ReplacedError
 )
 
-// The results of a [Turn] for a job that must queue again, and for one that is skipped.
+// The results of a [Turn] for a job that must queue again, is skipped, or was told to stop.
 var (
-	ErrGiveWay = skip.ErrGiveWay
-	ErrDone    = skip.ErrDone
+	ErrGiveWay     = skip.ErrGiveWay
+	ErrDone        = skip.ErrDone
+	ErrInterrupted = skip.ErrInterrupted
 )
 
 // ReservedPrefix begins the keys of session metadata that users cannot set.

@@ -80,8 +80,16 @@ func (s Store) Forget(ctx context.Context, values []string) error {
 	return s.set(ctx, onceKey, strings.Join(recorded, "\n"))
 }
 
-// Clear removes all records, and returns the values among them.
+// Clear removes all records, and returns the values among them. It refuses a lock with waiters,
+// which could then run after the job that has replaced them.
 func (s Store) Clear(ctx context.Context) ([]string, error) {
+	lock, err := s.Service.GetLock(ctx, s.Lock)
+	if err != nil {
+		return nil, err
+	}
+	if lock.GetWaiterCount() > 0 {
+		return nil, fmt.Errorf("jobs are waiting for %q and need its records; try again when it is idle", s.Lock)
+	}
 	recorded, err := s.values(ctx) // also removes the probe
 	if err != nil {
 		return nil, err
@@ -113,7 +121,7 @@ func (s Store) set(ctx context.Context, key, value string) error {
 		select {
 		case <-time.After(retryPause):
 		case <-ctx.Done():
-			return err
+			return fmt.Errorf("%w (last attempt: %w)", context.Cause(ctx), err)
 		}
 	}
 }

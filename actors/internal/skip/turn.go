@@ -24,16 +24,27 @@ const (
 	rankMetadata = ReservedPrefix + "rank"   // the age of the job's first session
 )
 
-// recordTimeout limits the attempts to write one record.
-const recordTimeout = 30 * time.Second
+const (
+	// recordTimeout limits the attempts to write one record.
+	recordTimeout = 30 * time.Second
+	// A job that stands by doubles the pause between its checks within this range.
+	minStandByPause = 250 * time.Millisecond
+	maxStandByPause = 4 * time.Second
+	// keyOverhead is at least what the quota charges for a key, besides its lock's name and its
+	// value.
+	keyOverhead = 256 + len(latestKey)
+)
 
 var (
-	// ErrGiveWay means that a newer job is waiting. The job must abandon its leases and queue again.
+	// ErrGiveWay means that a newer job is waiting. The job must abandon its leases, call
+	// [Turn.StandBy], and queue again.
 	ErrGiveWay = errors.New("a newer job is waiting")
 	// ErrDone means that a job has already succeeded for the value.
 	ErrDone = errors.New("already done")
 	// ErrNotRecorded means that the work has succeeded, but a record could not be written.
 	ErrNotRecorded = errors.New("could not be recorded")
+	// ErrInterrupted is one of the causes of ErrNotRecorded.
+	ErrInterrupted = errors.New("it had been told to stop, and may be incomplete")
 )
 
 // A ReplacedError means that a newer job has started its work.
@@ -58,12 +69,13 @@ type Config struct {
 // and Decide whenever the job holds its locks. If that returns nil, call Started once the work has
 // begun, and Finish before the locks are released. A Turn is not safe for concurrent use.
 type Turn struct {
-	config Config
-	store  Store
-	rank   int64      // the job's place in the order of arrival, or 0 until it has joined
-	record string     // the value for latestKey
-	values []string   // recorded by earlier jobs
-	start  chan error // receives the result of the write that Started began, if any
+	config  Config
+	store   Store
+	gaveWay int        // how often
+	rank    int64      // the job's place in the order of arrival, or 0 until it has joined
+	record  string     // the value for latestKey
+	values  []string   // recorded by earlier jobs
+	start   chan error // receives the result of the write that Started began, if any
 }
 
 // NewTurn returns the Turn of a job that has not opened a session yet.
@@ -124,14 +136,41 @@ func (t *Turn) Decide(ctx context.Context, token lease.Token) error {
 		}
 	}
 	if t.config.Latest {
-		if err := t.checkNotReplaced(ctx); err != nil {
-			return err
-		}
-		if err := t.checkNoNewerWaiter(ctx); err != nil {
+		if err := t.checkNewest(ctx); err != nil {
 			return err
 		}
 	}
 	return t.checkWritable(ctx)
+}
+
+// StandBy returns nil when a job that has given way may queue again. Otherwise it returns a
+// [*ReplacedError], the cause of ctx or the error of a request.
+//
+// The first time, it returns at once, so that older jobs see this one if the newest dies. After
+// that, it waits until no newer job is in sight. If all jobs kept queuing, each pass through the
+// queue could last until the next job arrives, and none would ever start.
+func (t *Turn) StandBy(ctx context.Context) error {
+	t.gaveWay++
+	if t.gaveWay == 1 {
+		return nil
+	}
+	for pause := minStandByPause; ; pause = min(2*pause, maxStandByPause) {
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+		if err := t.checkNewest(ctx); !errors.Is(err, ErrGiveWay) {
+			return err
+		}
+	}
+}
+
+func (t *Turn) checkNewest(ctx context.Context) error {
+	if err := t.checkNotReplaced(ctx); err != nil {
+		return err
+	}
+	return t.checkNoNewerJob(ctx)
 }
 
 func (t *Turn) checkNotDone(ctx context.Context) error {
@@ -160,13 +199,9 @@ func (t *Turn) checkNotReplaced(ctx context.Context) error {
 	return nil
 }
 
-func (t *Turn) checkNoNewerWaiter(ctx context.Context) error {
-	isNewer := func(w *pb.Waiter) bool {
-		competes := w.GetSession().GetMetadata()[lockMetadata] == t.config.Lock
-		return competes && rank(w.GetSession()) > t.rank
-	}
+func (t *Turn) checkNoNewerJob(ctx context.Context) error {
 	for _, name := range t.config.Locks {
-		// A newer job takes its locks in name order, so it may still be waiting for an earlier one.
+		// A newer job takes its locks in name order, so it may have reached only an earlier one.
 		if name > t.config.Lock {
 			continue
 		}
@@ -174,16 +209,27 @@ func (t *Turn) checkNoNewerWaiter(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if slices.ContainsFunc(lock.GetWaiters(), isNewer) {
+		isNewerHolder := func(h *pb.Holder) bool { return t.isNewer(h.GetSession()) }
+		isNewerWaiter := func(w *pb.Waiter) bool { return t.isNewer(w.GetSession()) }
+		if slices.ContainsFunc(lock.GetHolders(), isNewerHolder) || slices.ContainsFunc(lock.GetWaiters(), isNewerWaiter) {
 			return ErrGiveWay
 		}
 	}
 	return nil
 }
 
+func (t *Turn) isNewer(session *pb.SessionInfo) bool {
+	competes := session.GetMetadata()[lockMetadata] == t.config.Lock
+	return competes && rank(session) > t.rank
+}
+
 // checkWritable fails before the work if the user has no right or no room to record it.
 func (t *Turn) checkWritable(ctx context.Context) error {
-	if err := t.store.set(ctx, probeKey, t.config.Once+t.record); err != nil {
+	probe := t.config.Once + t.record
+	if t.config.Latest && t.config.Once != "" {
+		probe += strings.Repeat(" ", keyOverhead+len(t.config.Lock)) // the job writes two keys
+	}
+	if err := t.store.set(ctx, probeKey, probe); err != nil {
 		return err
 	}
 	return t.store.set(ctx, probeKey, "")
@@ -201,12 +247,13 @@ func (t *Turn) Started() {
 
 // Finish records the success of the work, and waits for the record of its start. An error matches
 // [ErrNotRecorded] and says what may follow.
-func (t *Turn) Finish(succeeded bool) error {
+//
+// interrupted reports whether the work was told to stop. Its success is then not recorded, because
+// work that shuts down gracefully often reports success without being complete.
+func (t *Turn) Finish(succeeded, interrupted bool) error {
 	var onceErr, startErr error
 	if succeeded && t.config.Once != "" {
-		values := append(slices.Clip(t.values), t.config.Once)
-		values = values[max(0, len(values)-maxValues):]
-		onceErr = t.write(onceKey, strings.Join(values, "\n"))
+		onceErr = t.recordSuccess(interrupted)
 	}
 	if t.start != nil {
 		startErr = <-t.start
@@ -222,6 +269,15 @@ func (t *Turn) Finish(succeeded bool) error {
 			ErrNotRecorded, startErr)
 	}
 	return nil
+}
+
+func (t *Turn) recordSuccess(interrupted bool) error {
+	if interrupted {
+		return ErrInterrupted
+	}
+	values := append(slices.Clip(t.values), t.config.Once)
+	values = values[max(0, len(values)-maxValues):]
+	return t.write(onceKey, strings.Join(values, "\n"))
 }
 
 // write writes a record. It takes no context, because stopping a job does not undo its work.

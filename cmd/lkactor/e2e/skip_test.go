@@ -12,7 +12,9 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
+	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client"
 )
@@ -32,18 +34,64 @@ func TestReplacedJobsEndLikeConflicts(t *testing.T) {
 	first := sh.waiter("first", "--lock a --latest --min-hold 1h")
 	custom := sh.waiter("custom", "--lock a --latest --conflict-exit-code 9")
 	silent := sh.waiter("silent", "--lock a --latest --conflict-exit-code 0")
+	clearing := sh.start("lkactor once clear a")
+	clearing.await("waiting")
 	newest := sh.waiter("newest", "--lock a --latest --reason v3")
 	// A job whose command cannot start replaces none.
 	broken := sh.start("lkactor run --name broken --lock a --latest -- ./missing")
 	sh.await("lkactor locks", `waiting +\S+ +broken `)
 
 	running.finish(0, "")
+	clearing.exits(1, `jobs are waiting for "a" and need its records`)
 	broken.exits(127, "")
 	newest.finish(0, "token=")
 	first.exits(75, `^lkactor: "a": replaced by the newer job newest@\S+\n.* reason="v3"`)
 	custom.exits(9, "replaced by")
 	silent.exits(0, "^$")
 	sh.run("lkactor run --lock a --wait 0s -- true", 0, "")
+}
+
+func TestRunStandsByUntilWaitElapses(t *testing.T) {
+	sh, _ := newServer(t)
+	sh.holder("--lock b")
+	running := sh.holder("--lock c")
+	older := sh.waiter("older", "--semaphore a=2 --lock c --latest --wait 3s")
+	newer := sh.waiter("newer", "--semaphore a=2 --shared-lock b --lock c --latest")
+	running.finish(0, "")
+	older.exits(75, "within --wait|is locked")
+	newer.kill()
+}
+
+func TestRunSucceedsIfLeaseExpiresWhileItRecords(t *testing.T) {
+	t.Parallel()
+	sh := newShell(t)
+	server, _ := sh.serve("--memory")
+	job := sh.holder("--lock a --once v --ttl 6s")
+	server.signal(syscall.SIGSTOP)
+	job.stdin.Close()
+	time.Sleep(7 * time.Second) // longer than the TTL
+	server.signal(syscall.SIGCONT)
+	job.exits(0, "")
+	sh.run("lkactor once list a", 0, "^v\n$")
+}
+
+func TestGracefulShutdownIsNotRecorded(t *testing.T) {
+	sh, _ := newServer(t)
+	job := sh.start(`lkactor run --lock a --once v -- sh -c 'trap "exit 0" TERM; echo started; sleep 1000 & wait'`)
+	job.await("started")
+	job.signal(syscall.SIGTERM)
+	job.exits(130, "may be repeated: it had been told to stop")
+	sh.run("lkactor run --lock a --once v -- echo ran", 0, "^ran")
+}
+
+func TestRunChecksItsQuotaBeforeTheCommand(t *testing.T) {
+	t.Parallel()
+	sh := newShell(t)
+	sh.env = append(sh.env, "LKACTOR_AUTH_FILE=auth.yaml", "LKACTOR_API_KEY_FILE=key")
+	sh.run("lkactor key create etl --role user:a >key; printf '    quota: {stored_bytes: 600}\\n' >>auth.yaml", 0, "")
+	sh.serve("--memory")
+	sh.run("lkactor run --lock a --latest --once v -- echo ran", 69, "^lkactor: .*stored_bytes")
+	sh.run("lkactor run --lock a --once v -- echo ran", 0, "^ran")
 }
 
 // Fifty processes compete, and the leader is killed while the first of them are being served.
@@ -138,7 +186,10 @@ func killAtStep(sh *shell, c *client.Client, address string, step int, arrives b
 		}
 		if bytes.Contains(body, []byte("lkactor.latest")) && bytes.Contains(body, []byte(`"age"`)) &&
 			!bytes.Contains(body, []byte("lkactor.probe")) {
-			await(t, "true", started) // the command is running, but may not have got far
+			// The command is running, but may not have got far.
+			for deadline := time.Now().Add(testTimeout / 2); started() != "true" && time.Now().Before(deadline); {
+				time.Sleep(10 * time.Millisecond)
+			}
 		}
 		victim.kill()
 		*r = *r.WithContext(context.WithoutCancel(r.Context()))
@@ -163,7 +214,7 @@ func killAtStep(sh *shell, c *client.Client, address string, step int, arrives b
 	if code := older.wait(); code != 0 && (code != 75 || started() != "true") {
 		t.Errorf("step %s: the older job exited with %d, and the newer one started: %s", value, code, started())
 	}
-	// Exactly one of the victim and two retries must be the last to run.
+	// The second retry never runs. The first must run unless the victim may have recorded its success.
 	retry := fmt.Sprintf("lkactor run --lock a --once '%s' -- echo ran\n", value)
 	want := "^ran\n$"
 	if !killed {

@@ -96,13 +96,14 @@ def _finished(function: object, result: R) -> R:
     if inspect.iscoroutine(result):
         result.close()
         raise _runs_later(function)
-    if inspect.isgenerator(result) or inspect.isasyncgen(result):
+    generator = getattr(result, "gen", result)  # contextmanager and asynccontextmanager wrap one
+    if inspect.isawaitable(result) or inspect.isgenerator(generator) or inspect.isasyncgen(generator):
         raise _runs_later(function)
     return result
 
 
 def _runs_later(function: object) -> TypeError:
     return TypeError(
-        f"{getattr(function, '__qualname__', function)} returns a generator or coroutine, which would run after its "
+        f"{getattr(function, '__qualname__', function)} returns a generator or awaitable, which would run after its "
         "locks are released; put with_lock directly on a def or async def without yield, or use a with statement"
     )

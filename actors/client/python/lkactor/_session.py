@@ -215,6 +215,8 @@ class Session:
         if turn:
             await turn.learn_rank(partial(self._send, wait), self.id)
         while True:
+            if turn:
+                await self._stand_by(wait, turn, deadline)
             requests = tuple(_Request(lock.name, lock.shared, self.id, caller) for lock in options.locks)
             try:
                 try:
@@ -267,6 +269,22 @@ class Session:
                 self._blocks.discard(requests)
                 self._finish(requests)
                 await self._wait_for_clean_up(wait, requests)
+
+    async def _stand_by(self, wait: Waiter, turn: Turn, deadline: float) -> None:
+        """Wait until a job that has given way may queue again."""
+
+        async def send(call: Call) -> Message:
+            result = await self._call(wait, call, deadline)
+            return result.response
+
+        for pause in turn.stand_by_pauses():
+            await self._wait(wait, lambda: False, min(deadline, now() + pause))
+            self._check()
+            if now() >= deadline:
+                raise errors.LockedError(f"lock {turn.lock!r}: timed out while a newer job was waiting", turn.lock)
+            with suppress(errors.UnavailableError):
+                if await turn.is_newest(send):
+                    return
 
     @scope
     async def _recording(self, wait: Waiter, turn: Turn) -> AsyncIterator[None]:

@@ -7,7 +7,7 @@ built-in store. docs/reference/skipping.md describes the steps.
 import json
 import re
 import unicodedata
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from typing import NoReturn
 
 from . import errors
@@ -29,6 +29,9 @@ PROBE = "lkactor.probe"
 MAX_ONCE_BYTES = 64
 MAX_ONCE_VALUES = 1000
 RECORD_TIMEOUT = 30.0
+MIN_STAND_BY_PAUSE = 0.25
+MAX_STAND_BY_PAUSE = 4.0
+KEY_OVERHEAD = 256 + len(LATEST)  # at least what the quota charges for a key, besides its lock and value
 
 Send = Callable[[Call], Awaitable[Message]]
 
@@ -96,11 +99,12 @@ class Turn:
         self._transport = transport
         self._latest = latest
         self._once = once
-        # A newer job takes its locks in name order, so it may be waiting for any of these.
+        # A newer job takes its locks in name order, so it may have reached any of these.
         self._queues = [lock.name for lock in locks if lock.name <= self.lock]
         self._info: Message = {}  # of the job's session
         self._values: list[str] = []  # recorded by earlier jobs, oldest first
         self._token = 0
+        self._gave_way = 0
 
     def metadata(self) -> dict[str, str]:
         """Return what the job's session must tell other jobs."""
@@ -118,16 +122,42 @@ class Turn:
         self._token = lease.token
         try:
             await self._check_done(send)
-            await self._check_replaced(send)
-            if await self._newer_job_waits(send):
+            if not await self.is_newest(send):
                 for held in leases:
                     held.check()  # a job that an operator has stopped must not queue again
+                self._gave_way += 1
                 return False
             await self._check_writable(send)
         except errors.StaleTokenError:
             lease._stop(REVOKED_BY_FORCE)  # a later holder has written
             lease.check()
         return True
+
+    async def is_newest(self, send: Send) -> bool:
+        """Return False if a newer job is in sight. Raise ReplacedError if one has started."""
+        if not self._latest:
+            return True
+        await self._check_replaced(send)
+        for name in self._queues:
+            response = await send(Call("GetLock", {"lock": name}))
+            for other in response["lock"].get("holders", []) + response["lock"].get("waiters", []):
+                info = other["session"]
+                competes = info.get("metadata", {}).get(LATEST) == self.lock
+                if competes and _rank(info) > _rank(self._info):
+                    return False
+        return True
+
+    def stand_by_pauses(self) -> Iterator[float]:
+        """Yield the pauses before each call of is_newest, for a job that must not queue until then.
+
+        After the first time that it gives way, a job queues at once, so that older jobs see it if the
+        newest dies. If all jobs kept doing that, each pass through the queue could last until the
+        next job arrives, and none would ever start.
+        """
+        pause = MIN_STAND_BY_PAUSE
+        while self._gave_way > 1:
+            yield pause
+            pause = min(2 * pause, MAX_STAND_BY_PAUSE)
 
     def work_started(self) -> None:
         if self._latest:
@@ -167,33 +197,22 @@ class Turn:
             raise errors.AlreadyDoneError(text, self.lock, self._once)
 
     async def _check_replaced(self, send: Send) -> None:
-        if not self._latest:
-            return
         recorded = await self._read(send, LATEST)
         try:
             started = json.loads(recorded)
             is_newer = _rank(started) > _rank(self._info)
-        except (AttributeError, LookupError, TypeError, ValueError):
+        except (AttributeError, LookupError, OverflowError, RecursionError, TypeError, ValueError):
             return  # the key has no value, or one that is not from a job
         if is_newer:
             by = session_info(started)
             raise errors.ReplacedError(f"lock {self.lock!r}: replaced by the newer job {by}", self.lock, by)
 
-    async def _newer_job_waits(self, send: Send) -> bool:
-        if not self._latest:
-            return False
-        for name in self._queues:
-            response = await send(Call("GetLock", {"lock": name}))
-            for waiter in response["lock"].get("waiters", []):
-                info = waiter["session"]
-                competes = info.get("metadata", {}).get(LATEST) == self.lock
-                if competes and _rank(info) > _rank(self._info):
-                    return True
-        return False
-
     async def _check_writable(self, send: Send) -> None:
         """Fail before the work if the user has no right or no room to record it."""
-        await send(self._fenced("Write", PROBE, value=(self._once or "") + self._info_text()))
+        probe = (self._once or "") + self._info_text()
+        if self._latest and self._once:
+            probe += " " * (KEY_OVERHEAD + len(self.lock.encode()))  # the job writes two keys
+        await send(self._fenced("Write", PROBE, value=probe))
         await send(self._fenced("Delete", PROBE))
 
     def _info_text(self) -> str:
@@ -216,6 +235,8 @@ class Turn:
 def _rank(info: Message) -> int:
     """Return a job's place in the order of arrival. It may come from an earlier session."""
     age = int(info["age"])
+    if age >= 2**63:
+        raise OverflowError("an age has 64 bits")
     inherited = info.get("metadata", {}).get(RANK, "")
     if re.fullmatch(r"[0-9]+", inherited) and int(inherited) > 0:
         return min(age, int(inherited))

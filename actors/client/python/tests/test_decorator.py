@@ -1,6 +1,7 @@
 """Client.with_lock, and the pytest plugin with which users test it."""
 
 import asyncio
+import contextlib
 import functools
 import inspect
 import os
@@ -80,6 +81,10 @@ def test_mistakes_are_refused(lkactor_server):
     for function in generator, async_generator, coroutine:
         disguised = functools.wraps(function)(lambda: function())
         pytest.raises(TypeError, decorate(disguised)).match("after its locks are released")
+    for function in contextlib.contextmanager(generator), contextlib.asynccontextmanager(async_generator):
+        pytest.raises(TypeError, decorate(function)).match("after its locks are released")
+    with contextlib.closing(asyncio.new_event_loop()) as loop:
+        pytest.raises(TypeError, decorate(loop.create_future)).match("after its locks are released")
     assert client.read("a", "lkactor.once") is None
 
 

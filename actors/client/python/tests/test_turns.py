@@ -148,6 +148,8 @@ def test_a_newer_job_that_is_skipped_replaces_none(client):
         ({"age": "999", "metadata": {"lkactor.rank": "-1"}}, False),
         ({"age": "1", "metadata": {"lkactor.rank": "999"}}, True),
         ({"age": "soon"}, True),
+        ({"age": 1e999}, True),
+        ({"age": str(2**63)}, True),
         ([], True),
     ],
 )
@@ -169,6 +171,17 @@ def test_timeout_keeps_running_while_a_job_gives_way(sim, scripted):
     sim.after(0.1, lambda: sim.busy.add("a"))
     pytest.raises(lkactor.LockedError, outcome, scripted, latest=True, timeout=5)
     assert sim.time == about(5)
+
+
+@pytest.mark.parametrize("role", ["holders", "waiters"])
+def test_job_that_gives_way_twice_stays_out_of_the_queue(sim, scripted, role):
+    newer = {"age": "2", "metadata": {"lkactor.latest": "a"}}
+    sim.always["GetLock"] = Late(0.01, {"lock": {role: [{"session": newer, "lease": {"token": "1"}}]}})
+    pytest.raises(lkactor.LockedError, outcome, scripted, latest=True, timeout=20)
+    assert (sim.time, len(sim.bodies("Acquire"))) == (about(20), 2)
+
+    sim.after(30, lambda: sim.always.update(GetLock={"lock": {}}))
+    assert outcome(scripted, latest=True, timeout=35) == "ran"
 
 
 @pytest.mark.parametrize("options", [{"latest": True}, {"once": "v"}])

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 
 	"github.com/spf13/cobra"
 
@@ -62,7 +61,7 @@ func newOnceForget() *cobra.Command {
 		Use:   "forget LOCK VALUE...",
 		Short: "Let a job run again for some values",
 		Long: `Remove values from the record of a lock, so that the next job with each of them
-runs. This takes the lock, so it waits for a running job.`,
+runs. This takes the lock, so it waits for a running job or an acquire.`,
 		Example: "  lkactor once forget reports/daily 2026-12-28",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) < 2 {
@@ -82,7 +81,7 @@ func newOnceClear() *cobra.Command {
 		Short: "Remove all records of a lock",
 		Long: `Remove all that --once and --latest have stored for a lock. The service never
 drops a lock with stored values, so clear a lock that is no longer used. This
-takes the lock, so it waits for a running job.`,
+takes the lock, and fails if other jobs are waiting for it.`,
 		Example: "  lkactor once clear reports/daily",
 		Args:    cli.ExactArgs(1, "one lock"),
 	}
@@ -109,14 +108,18 @@ func removalCommand(cmd *cobra.Command, remove removal) *cobra.Command {
 		defer c.Close()
 
 		lock := args[0]
-		notify := sync.OnceFunc(func() {
-			cli.PrintLine(cmd.ErrOrStderr(), fmt.Sprintf("lkactor: waiting for %q; 'lkactor locks' shows its holder", lock))
-		})
+		notify := func(_ string, resp *client.AcquireResponse) {
+			line := fmt.Sprintf("lkactor: waiting for %q at position %d", lock, resp.Position)
+			if len(resp.Holders) > 0 {
+				line += ", held by " + cli.HolderLabel(resp.Holders[0].Session)
+			}
+			cli.PrintLine(cmd.ErrOrStderr(), line)
+		}
 		var removed []string
 		err = c.WithLock(cmd.Context(), lock, func(ctx context.Context, l *client.Lease) (err error) {
 			removed, err = remove(ctx, c, l, args[1:])
 			return err
-		}, client.OnQueued(func(string, *client.AcquireResponse) { notify() }))
+		}, client.OnQueued(notify))
 		switch {
 		case errors.Is(err, client.ErrAlreadyHeld):
 			return &cli.CodeError{Code: cli.ExitUsage, Err: err}

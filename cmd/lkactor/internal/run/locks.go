@@ -56,9 +56,16 @@ func (f *lockFlags) acquire(
 		}
 
 		held.abandon()
+		if errors.Is(err, unsupported.ErrGiveWay) {
+			clock.enterQueue() // the time counts toward --wait
+			if err := turn.StandBy(ctx); err != nil {
+				return nil, err
+			}
+			clock.leaveQueue()
+			continue
+		}
 		expired := errors.Is(err, client.ErrLeaseLost) && !errors.Is(err, client.ErrRevoked)
-		startOver := expired || errors.Is(err, client.ErrDeadlock) || errors.Is(err, client.ErrSessionNotFound) ||
-			errors.Is(err, unsupported.ErrGiveWay)
+		startOver := expired || errors.Is(err, client.ErrDeadlock) || errors.Is(err, client.ErrSessionNotFound)
 		if !startOver {
 			return nil, err
 		}
@@ -84,6 +91,8 @@ type heldLocks struct {
 	lostAt  time.Duration // on the clock of guard.Now, or 0
 	// gaveUp is set if guardDeadline found a lease so close to its end that the guard must act.
 	gaveUp bool
+	// intactAtEnd is set by record if no lease had been lost when the job ended.
+	intactAtEnd bool
 }
 
 // acquireAll acquires the locks in order, and returns nil if the job may start. It takes them one
@@ -189,9 +198,10 @@ func (h *heldLocks) lossExit(result guard.Result, closeErr error) error {
 	if result.Lost {
 		return cli.Exitf(cli.ExitLost, "stopped the command: %w", lost)
 	}
+	revoked := errors.Is(lost, client.ErrRevoked) || errors.Is(lost, client.ErrSessionNotFound)
 	if errors.Is(closeErr, client.ErrLeaseLost) {
 		lost = errors.Unwrap(closeErr)
-	} else if errors.Is(lost, client.ErrClosed) || h.gaveUp {
+	} else if errors.Is(lost, client.ErrClosed) || h.gaveUp || (h.intactAtEnd && !revoked) {
 		// The job ended before the guard had to stop it, so it was protected to the end.
 		return nil
 	}

@@ -123,8 +123,8 @@ func defaultSessionName(command string) string {
 func (r *runFlags) run(ctx context.Context, command []string, stderr io.Writer) error {
 	ctx, signals := guard.CatchSignals(ctx)
 	defer signals.Restore() // the caller may block while it prints the error
-	result, err := r.runJob(ctx, signals, command, newNoticeWriter(stderr))
-	if err != nil && !result.Lost && ctx.Err() != nil {
+	result, started, err := r.runJob(ctx, signals, command, newNoticeWriter(stderr))
+	if err != nil && !started && ctx.Err() != nil {
 		return exitBySignal(interruption(ctx, signals))
 	}
 	switch {
@@ -140,19 +140,19 @@ func (r *runFlags) run(ctx context.Context, command []string, stderr io.Writer) 
 	return nil
 }
 
-// runJob acquires the locks, runs the job and releases the locks. An error means that the job never
-// started, unless the result is marked as lost. That also marks a success that was not recorded.
+// runJob acquires the locks, runs the job and releases the locks. It reports whether the job
+// started.
 func (r *runFlags) runJob(
 	ctx context.Context, signals *guard.Signals, command []string, stderr io.Writer,
-) (guard.Result, error) {
+) (result guard.Result, started bool, err error) {
 	c, err := r.conn.Dial(ctx)
 	if err != nil {
-		return guard.Result{}, err
+		return result, false, err
 	}
 	defer c.Close()
 	parents, err := r.findParents(ctx, c)
 	if err != nil {
-		return guard.Result{}, err
+		return result, false, err
 	}
 	held, err := r.acquire(ctx, c, r.ttl, stderr)
 	if errors.Is(err, unsupported.ErrDone) {
@@ -160,10 +160,10 @@ func (r *runFlags) runJob(
 			cli.PrintLine(stderr, fmt.Sprintf("lkactor: skipped, because a job has already succeeded for %q under %q",
 				r.skip.Once, r.skip.Lock))
 		}
-		return guard.Result{}, nil
+		return result, false, nil
 	}
 	if err != nil {
-		return guard.Result{}, r.conflictExit(ctx, r.acquireExit(err))
+		return result, false, r.conflictExit(ctx, r.acquireExit(err))
 	}
 
 	job := guard.Job{
@@ -173,14 +173,14 @@ func (r *runFlags) runJob(
 		Deadline: held.guardDeadline,
 		Started:  held.turn.Started,
 	}
-	result, err := job.Run(ctx, signals)
-	started := err == nil && result.StartError == ""
+	result, err = job.Run(ctx, signals)
+	started = err == nil && result.StartError == ""
 	if !started {
 		held.abandon()
 	} else if result.Lost {
 		held.expire()
 	}
-	recordErr := held.record(started && result.Code == 0 && !result.Lost)
+	recordErr := held.record(started && result.Code == 0 && !result.Lost, result.Interrupted)
 
 	// Close without releasing first, because only then does the service report a forced revocation.
 	closeErr := held.session.Close()
@@ -190,11 +190,9 @@ func (r *runFlags) runJob(
 			fmt.Sprintf("lkactor: cannot release the locks; they expire within %v: %v", r.ttl, closeErr))
 	}
 	if !started {
-		return result, err
+		return result, false, err
 	}
-	err = cmp.Or(recordErr, held.lossExit(result, closeErr))
-	result.Lost = err != nil
-	return result, err
+	return result, true, cmp.Or(recordErr, held.lossExit(result, closeErr))
 }
 
 // conflictExit applies --conflict-exit-code to an error from acquireExit.

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/pflag"
 
@@ -34,6 +35,10 @@ func (s *skipFlags) config(flags *pflag.FlagSet, job *lockFlags) (unsupported.Tu
 	}
 	if err := unsupported.CheckOnceValue(s.once); hasOnce && err != nil {
 		return none, cli.Exitf(cli.ExitUsage, "--once %w", err)
+	}
+	if strings.HasPrefix(s.once, "-") {
+		// Otherwise a job without a value would record the next word, and never run again.
+		return none, cli.Exitf(cli.ExitUsage, `--once requires a value, such as "$(date +%%F)", but %q follows it`, s.once)
 	}
 	if s.latest && (job.neverWaits() || job.maxQueue > 0) {
 		return none, cli.Exitf(cli.ExitUsage,
@@ -80,13 +85,16 @@ func (h *heldLocks) decide(ctx context.Context, lock string) error {
 
 // record finishes the records of --latest and --once. It returns an error only if the command has
 // succeeded, because any other outcome matters more.
-func (h *heldLocks) record(succeeded bool) error {
+func (h *heldLocks) record(succeeded, interrupted bool) error {
+	h.intactAtEnd = h.group.Context().Err() == nil
 	// If run gave up and the job still succeeded, it ended before the guard had to stop it.
-	succeeded = succeeded && (h.gaveUp || h.group.Context().Err() == nil)
-	err := h.turn.Finish(succeeded)
+	succeeded = succeeded && (h.intactAtEnd || h.gaveUp)
+	err := h.turn.Finish(succeeded, interrupted)
 	switch {
 	case err == nil || !succeeded:
 		return nil
+	case errors.Is(err, unsupported.ErrInterrupted):
+		return &cli.CodeError{Code: cli.ExitInterrupted, Err: err}
 	case errors.Is(err, client.ErrStaleToken):
 		return &cli.CodeError{Code: cli.ExitLost, Err: err}
 	case errors.Is(err, client.ErrPermissionDenied):

@@ -40,6 +40,8 @@ type Result struct {
 	Signal syscall.Signal
 	// Lost reports whether the guard stopped or skipped the job because the lease was expiring.
 	Lost bool
+	// Interrupted reports whether the wrapper has received SIGINT or SIGTERM while the job ran.
+	Interrupted bool
 	// StartError is empty unless the job never started.
 	StartError string
 }
@@ -151,6 +153,7 @@ func (j Job) supervise(guard *os.Process, conn *os.File, signals <-chan os.Signa
 				killOrphans(pid)
 				return Result{Code: 128 + int(syscall.SIGKILL), Lost: expiring}
 			}
+			result.Interrupted = received[syscall.SIGINT] || received[syscall.SIGTERM]
 			if result.Code == 0 {
 				return result
 			}
