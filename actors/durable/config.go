@@ -56,6 +56,8 @@ type Config struct {
 	snapshotBytes int
 	// Tests use this to make a member report a wrong time to the others.
 	clockOffset time.Duration
+	// Tests use this to see the entries that are applied.
+	intercept func(node.StateMachine) node.StateMachine
 }
 
 // A Skip identifies a log entry for [Config.Skip]. The error of an engine that failed to apply an

@@ -23,7 +23,7 @@ func (in *injector) run(ctx context.Context) {
 	faults := []fault{
 		in.partition, in.partition, in.isolateAndCrash, in.isolateAndCrash, in.disturb, in.disturb,
 		in.resetConnections, in.slowDisk, in.stallDisk, in.crash, in.crash, in.crashAll, in.restart,
-		in.transfer, in.transferAndCrash, in.snapshot,
+		in.transfer, in.transferAndCrash, in.depose, in.snapshot,
 	}
 	// A few messages are always late, so that some outlive every other fault.
 	background := &disturbance{drop: 1, delay: 1, repeat: 1, maxDelay: simMaxDelay}
@@ -96,6 +96,23 @@ func (in *injector) isolateAndCrash(ctx context.Context, m *simMember) {
 	repairOut()
 	repairIn()
 	in.crash(ctx, m)
+}
+
+// depose cuts off the leader m, or only the responses to it, and has a successor elected at once.
+// For a while, two members then take themselves for the leader.
+func (in *injector) depose(ctx context.Context, m *simMember) {
+	here := []string{m.Member()}
+	in.trace.eventf("deposing %s", m.Member())
+	repairIn := in.fleet.network.cut(others(here), here)
+	defer repairIn()
+	if in.rng.IntN(2) == 0 {
+		in.pause(ctx, simTimeout/2) // the others may receive an entry that m cannot commit
+	}
+	repairOut := in.fleet.network.cut(here, others(here))
+	defer repairOut()
+	in.fleet.forceElection(m)
+	sleep(ctx, in.duration())
+	in.trace.eventf("reconnecting %s", m.Member())
 }
 
 // disturb makes the messages from m, those to m, or all messages unreliable.

@@ -15,6 +15,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/node"
@@ -63,6 +65,7 @@ type fleet struct {
 	rng           *rand.Rand
 	trace         *trace
 	audit         *audit
+	witness       *witness
 	network       *simNetwork
 	dir           string
 	founders      map[string]string // their addresses, by name
@@ -80,6 +83,7 @@ func newFleet(t *testing.T, rng *rand.Rand, trace *trace, founders []string, sna
 		rng:           rng,
 		trace:         trace,
 		audit:         newAudit(trace),
+		witness:       newWitness(trace),
 		dir:           tempDir(t),
 		founders:      map[string]string{},
 		snapshotBytes: snapshotBytes,
@@ -113,6 +117,7 @@ func (f *fleet) start(name string) {
 	}
 	o := Config{Member: name, Cluster: cluster, History: true, disk: disk.sync, snapshotBytes: f.snapshotBytes}
 	o.HistoryFileBytes = 16 << 10
+	o.intercept = func(m node.StateMachine) node.StateMachine { return witnessMachine{m, f.witness, name} }
 	j, err := Open(disk.dir, o)
 	if err != nil {
 		f.trace.failf("a member cannot start: %v", err)
@@ -190,6 +195,26 @@ func (f *fleet) leader() (leader *simMember) {
 		return f.random()
 	}
 	return leader
+}
+
+// forceElection makes another member start an election, as a late message from a failed transfer
+// would. Otherwise an election takes about as long as the old leader needs to step down. It returns
+// the candidate, or nil if there is none.
+func (f *fleet) forceElection(old *simMember) *simMember {
+	candidates := slices.DeleteFunc(f.running(), func(m *simMember) bool { return m == old || m.ClusterID() == "" })
+	if len(candidates) == 0 {
+		return nil
+	}
+	candidate := pick(f.rng, candidates...)
+	if view := old.parts.node.View(); view.Leader.ID == old.parts.self.ID {
+		_ = candidate.parts.node.Receive(old.parts.self, &raftpb.Message{ // the message is valid
+			Type: raftpb.MsgTimeoutNow.Enum(),
+			From: new(old.parts.self.ID),
+			To:   new(candidate.parts.self.ID),
+			Term: new(view.Term),
+		})
+	}
+	return candidate
 }
 
 func (f *fleet) forget(m *simMember) {

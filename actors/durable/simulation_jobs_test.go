@@ -6,11 +6,8 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net"
-	"strconv"
 	"sync"
 	"time"
-
-	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
@@ -74,7 +71,7 @@ func (w *workload) run(ctx context.Context) {
 			j.locks = []string{"fast1", "fast2", "fast3"}
 			j.maxHold = 300 * time.Millisecond
 		}
-		if i%2 == 0 {
+		if i%3 == 0 {
 			running.Go(func() { w.runEmbedded(ctx, j) })
 		} else {
 			running.Go(func() { w.runJob(ctx, j, client.New(w)) })
@@ -106,7 +103,7 @@ func (w *workload) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Response
 	if m == nil {
 		return nil, net.ErrClosed
 	}
-	resp, err := m.engine.RoundTrip(ctx, req)
+	resp, err := w.fleet.witness.roundTrip(ctx, m, req)
 	if m.disk.isOff() || resp.GetError().GetReason() == pb.Reason_REASON_STOPPED {
 		return nil, net.ErrClosed
 	}
@@ -204,105 +201,4 @@ func (w *workload) acknowledgedWrites() map[string]lease.Token {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return maps.Clone(w.written)
-}
-
-// read reads through any member until ctx is done, also through a leader that has been replaced.
-func (w *workload) read(ctx context.Context) {
-	var reads sync.WaitGroup
-	for sleep(ctx, randomDuration(w.rng, 200*time.Millisecond)) {
-		lock := pick(w.rng, "fast1", "fast2", "fast3")
-		if m := w.fleet.random(); m != nil {
-			reads.Go(func() { w.checkRead(ctx, m, lock) })
-		}
-	}
-	reads.Wait()
-}
-
-// checkRead checks that a read reflects the writes that were acknowledged before it. It reports
-// whether the member has served the read.
-func (w *workload) checkRead(ctx context.Context, m *simMember, lock string) bool {
-	want := w.acknowledgedWrites()[lock]
-	resp, _ := m.engine.RoundTrip(ctx, request(&pb.ReadRequest{Lock: lock, Key: valueKey}))
-	if resp.GetRead() == nil {
-		return false
-	}
-	value := resp.GetRead().GetValue()
-	if got, _ := strconv.Atoi(value); lease.Token(got) < want {
-		w.trace.failf("lost write: %s reads %q under %s, but %d was acknowledged", m.Member(), value, lock, want)
-	}
-	return true
-}
-
-// checkWrites checks that no acknowledged write has been lost. There must be no faults.
-func (w *workload) checkWrites() {
-	ctx, cancel := context.WithTimeout(w.trace.ctx, simRecoveryTime)
-	defer cancel()
-	for lock := range w.acknowledgedWrites() {
-		for !w.checkRead(ctx, w.fleet.random(), lock) {
-			if !sleep(ctx, 100*time.Millisecond) {
-				w.trace.failf("no recovery: reads fail\n%v", w.fleet)
-				return
-			}
-		}
-	}
-}
-
-// checkIdleLeader isolates the leader while no job runs, and checks that it answers no read once
-// its successor has acknowledged a write (E2). A busy leader cannot show that, because its reads
-// wait behind an entry anyway.
-func (w *workload) checkIdleLeader() {
-	ctx, cancel := context.WithTimeout(w.trace.ctx, 6*simTimeout)
-	defer cancel()
-	if ctx.Err() != nil {
-		return // after a failure, members may be missing
-	}
-	old := w.fleet.leader()
-	here := []string{old.Member()}
-	w.trace.eventf("isolating %s, which is idle", old.Member())
-	repairIn := w.fleet.network.cut(others(here), here)
-	defer repairIn()
-	repairOut := w.fleet.network.cut(here, others(here))
-	defer repairOut()
-
-	// An election usually takes as long as the old leader needs to step down, so force one.
-	successor := w.fleet.random()
-	for successor == old {
-		successor = w.fleet.random()
-	}
-	_ = successor.parts.node.Receive(old.parts.self, &raftpb.Message{
-		Type: raftpb.MsgTimeoutNow.Enum(),
-		From: new(old.parts.self.ID),
-		To:   new(successor.parts.self.ID),
-		Term: new(old.term()),
-	})
-	sleep(ctx, simTimeout/10)
-	const lock = "idle"
-	if w.writeThrough(ctx, successor, lock) == nil {
-		w.checkRead(ctx, old, lock)
-	}
-}
-
-// checkService checks that a job can use a lock through each member. There must be no faults.
-func (w *workload) checkService() {
-	ctx, cancel := context.WithTimeout(w.trace.ctx, simRecoveryTime)
-	defer cancel()
-	for _, m := range w.fleet.running() {
-		if err := w.writeThrough(ctx, m, "check-"+m.Member()); err != nil {
-			w.trace.failf("no recovery: a job on %s fails: %v\n%v", m.Member(), err, w.fleet)
-		}
-	}
-}
-
-func (w *workload) writeThrough(ctx context.Context, m *simMember, lock string) error {
-	cl := m.engine.Client()
-	defer cl.Close()
-	session, err := cl.NewSession(ctx, "check", client.SessionTTL(simRecoveryTime))
-	if err != nil {
-		return err
-	}
-	l, err := session.Acquire(ctx, lock)
-	if err != nil {
-		return err
-	}
-	return w.write(ctx, cl, l)
 }

@@ -59,7 +59,8 @@ func TestSimulation(t *testing.T) {
 }
 
 // This is the control for TestSimulation. Each new leader's clock jumps by 0.3 s, as it might if it
-// followed the wall clock (E5), and the jobs must notice overlapping leases.
+// followed the wall clock (E5). The witness must notice that, and the jobs must notice overlapping
+// leases.
 func TestSimulationDetectsClockJump(t *testing.T) {
 	t.Parallel()
 	const jump = 300 * time.Millisecond
@@ -67,6 +68,10 @@ func TestSimulationDetectsClockJump(t *testing.T) {
 		s := newSimulation(t, 1)
 		defer s.close()
 		s.awaitRecovery()
+		witnessTrace := newTrace() // so that the witness does not end the run
+		s.fleet.witness.mu.Lock()
+		s.fleet.witness.trace = witnessTrace
+		s.fleet.witness.mu.Unlock()
 		ctx, cancel := context.WithTimeout(s.trace.ctx, 5*time.Minute)
 		defer cancel()
 		var jobs sync.WaitGroup
@@ -85,6 +90,7 @@ func TestSimulationDetectsClockJump(t *testing.T) {
 		}
 		jobs.Wait()
 		wantError(t, s.trace.err(), "overlapping leases")
+		wantError(t, witnessTrace.err(), "fast clock")
 	})
 }
 
@@ -143,8 +149,9 @@ func (s *simulation) run() {
 			return
 		}
 		s.jobs.checkWrites()
+		s.jobs.checkReadClock()
+		s.checkIdleLeaders()
 	}
-	s.jobs.checkIdleLeader()
 	s.checkDirectories()
 	s.t.Logf("%v, %v", s.jobs, s.fleet.audit)
 }
@@ -159,6 +166,22 @@ func (s *simulation) runRound() {
 	running.Go(func() { s.faults.run(ctx) })
 	running.Wait()
 	s.trace.eventf("the faults have ended")
+}
+
+// checkIdleLeaders makes each member the leader in turn, and checks its reads once it is deposed.
+func (s *simulation) checkIdleLeaders() {
+	members := s.fleet.running()
+	if len(members) < 3 {
+		return // no successor can be elected without the leader
+	}
+	for _, m := range members {
+		if !s.awaitEqualStates() {
+			return
+		}
+		if m.TransferLeader(s.trace.ctx, m.Member()) == nil { // a late message can disturb it
+			s.jobs.checkIdleLeader(m)
+		}
+	}
 }
 
 // awaitRecovery reports whether the operator's change completes, and all members become ready and

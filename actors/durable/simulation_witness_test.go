@@ -1,0 +1,150 @@
+package durable
+
+import (
+	"bytes"
+	"context"
+	"sync"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/leasekeeper/lkactor/actors/durable/internal/node"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+	requests "github.com/leasekeeper/lkactor/sequencer/request"
+)
+
+// attemptField is a field that pb.Request does not have. Protobuf preserves it, so it identifies
+// an attempt in the log, where a retry would look the same.
+const attemptField protowire.Number = 1000
+
+// A witness compares the entries that members apply with each other, with the responses that jobs
+// have received, and with the real time. It is safe for concurrent use.
+type witness struct {
+	start time.Time
+
+	mu       sync.Mutex
+	trace    *trace
+	entries  map[uint64][]byte // by index
+	attempts []*attempt        // by the value of attemptField
+	// lag is the least by which the engine's clock is known to be behind the time since start. An
+	// outage adds to the true difference, and nothing may reduce it (E5).
+	lag time.Duration
+}
+
+// An attempt is a request that was sent once.
+type attempt struct {
+	request   *pb.Request
+	sent      time.Duration // since the start of the witness
+	index     uint64        // the entry that has applied it, or 0
+	notLogged *pb.Error     // the response, if it has promised that there will be no such entry
+}
+
+func newWitness(trace *trace) *witness {
+	return &witness{start: time.Now(), trace: trace, entries: map[uint64][]byte{}}
+}
+
+// roundTrip sends a request to a member, and checks the response against the log.
+func (w *witness) roundTrip(ctx context.Context, m *simMember, req *pb.Request) (*pb.Response, error) {
+	if requests.Is(req, requests.Query) {
+		return m.engine.RoundTrip(ctx, req)
+	}
+	a := w.newAttempt(req)
+	resp, err := m.engine.RoundTrip(ctx, a.request)
+	if err != nil {
+		return nil, err
+	}
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if resp.GetError() == nil && a.index == 0 {
+		w.trace.failf("early response: {%v} has succeeded, but no member has applied it", a.request)
+	}
+	if resp.GetError().GetReason() == pb.Reason_REASON_NOT_LOGGED {
+		a.notLogged = resp.GetError()
+		w.checkNotLogged(a)
+	}
+	return resp, nil
+}
+
+func (w *witness) newAttempt(req *pb.Request) *attempt {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	a := &attempt{request: proto.CloneOf(req), sent: time.Since(w.start)}
+	tag := protowire.AppendTag(nil, attemptField, protowire.VarintType)
+	a.request.ProtoReflect().SetUnknown(protowire.AppendVarint(tag, uint64(len(w.attempts))))
+	w.attempts = append(w.attempts, a)
+	return a
+}
+
+// findAttempt returns nil if the request has not come from roundTrip. The caller must hold w.mu.
+func (w *witness) findAttempt(req *pb.Request) *attempt {
+	field := req.ProtoReflect().GetUnknown()
+	if len(field) == 0 {
+		return nil
+	}
+	number, _ := protowire.ConsumeVarint(field[protowire.SizeTag(attemptField):])
+	return w.attempts[number]
+}
+
+// checkNotLogged checks an attempt after its response or its entry. The caller must hold w.mu.
+func (w *witness) checkNotLogged(a *attempt) {
+	if a.notLogged != nil && a.index != 0 {
+		w.trace.failf("false NOT_LOGGED: entry %d has {%v}, but the response was %q", a.index, a.request, a.notLogged)
+	}
+}
+
+// recordEntry checks an entry that a member is about to apply.
+func (w *witness) recordEntry(member string, e *raftpb.Entry) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	index := e.GetIndex()
+	if known, ok := w.entries[index]; ok {
+		if !bytes.Equal(known, e.Data) {
+			w.trace.failf("different entries: %s applies another entry %d than was applied before", member, index)
+		}
+		return
+	}
+	w.entries[index] = e.Data
+
+	entry := new(pb.LogEntry)
+	if err := proto.Unmarshal(e.Data, entry); err != nil {
+		w.trace.failf("invalid entry: entry %d of %s: %v", index, member, err)
+	}
+	for _, cmd := range entry.GetProposal().GetCommands() {
+		w.recordCommand(index, cmd)
+	}
+}
+
+// recordCommand checks a command when it is first applied. The caller must hold w.mu.
+func (w *witness) recordCommand(index uint64, cmd *pb.Command) {
+	// The leader has read its clock after the request was sent, and before now.
+	stamp := time.Duration(cmd.Time)
+	if ahead := stamp + w.lag - time.Since(w.start); ahead > 0 {
+		w.trace.failf("fast clock: the timestamp of entry %d is at least %v ahead", index, ahead)
+	}
+	a := w.findAttempt(cmd.GetRequest())
+	if a == nil {
+		return
+	}
+	w.lag = max(w.lag, a.sent-stamp)
+
+	if a.index != 0 {
+		w.trace.failf("repeated request: {%v} was sent once, but is in entries %d and %d", a.request, a.index, index)
+	}
+	a.index = index
+	w.checkNotLogged(a)
+}
+
+// A witnessMachine shows a member's entries to a witness. It implements node.StateMachine.
+type witnessMachine struct {
+	node.StateMachine
+	witness *witness
+	member  string
+}
+
+func (m witnessMachine) Apply(e *raftpb.Entry) error {
+	m.witness.recordEntry(m.member, e)
+	return m.StateMachine.Apply(e)
+}
