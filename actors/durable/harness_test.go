@@ -29,6 +29,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/files"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/node"
 	"github.com/leasekeeper/lkactor/actors/internal/opaque"
 	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
@@ -60,6 +61,7 @@ const testSegmentBytes = 32 << 10
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(400) // the tests allocate heavily but retain little
 	wal.SegmentSizeBytes = testSegmentBytes
+	files.Sync = syncOnSimDisk
 	m.Run()
 }
 

@@ -162,6 +162,9 @@ func (a *audit) checkStart(s *store.Store, contents *store.Contents) {
 	state, _, _ := s.InitialState() // it is in memory
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	for _, err := range contents.Ignored {
+		a.trace.failf("corrupt snapshot: %v has one, although its disk has corrupted nothing: %v", m, err)
+	}
 	var promised uint64 // the log must reach this index
 	for term, record := range a.terms {
 		if record.senders[m.ID] && state.GetTerm() < term {

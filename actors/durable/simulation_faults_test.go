@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/leasekeeper/lkactor/actors/durable/internal/store"
 )
 
 // An injector causes random faults. It is safe for concurrent use.
@@ -171,23 +173,40 @@ func (in *injector) crashAll(ctx context.Context, m *simMember) {
 	in.crashAndRestart(ctx, members...)
 }
 
-// awaitWrite usually waits until one of m's next writes has reached a random phase. The caller must
-// then crash m.
+// awaitWrite usually waits until one of m's next writes to a random place has reached a random
+// phase. The caller must then crash m.
 func (in *injector) awaitWrite(ctx context.Context, m *simMember) {
-	phase := pick(in.rng, "", beforeWrite, duringWrite, duringWrite, beforeReturn, afterReturn)
+	phase := pick(in.rng, "", beforeWrite, duringWrite, duringWrite, failedWrite, beforeReturn, afterReturn)
 	if phase == "" {
 		return
 	}
+	place := pick(in.rng, store.LogDir, store.LogDir, store.LogDir, store.SnapshotDir, store.SnapshotDir,
+		store.MarkFile, historyDir)
+	skip := pick(in.rng, 0, 0, 1, 1, 2, 3)
+	if place == store.MarkFile {
+		skip = 0 // it is synced only once a second
+	}
 	select {
-	case <-m.disk.setTrap(phase, pick(in.rng, 0, 0, 1, 1, 2, 3)):
-		in.trace.eventf("%s is %s", m.Member(), phase)
+	case <-m.disk.setTrap(place, phase, skip):
+		in.trace.eventf("%s is %s to %s", m.Member(), phase, place)
 	case <-time.After(4 * simTimeout):
+		return
 	case <-ctx.Done():
+		return
+	}
+	if phase != failedWrite || place == historyDir {
+		return
+	}
+	select {
+	case <-m.engine.Done():
+	case <-time.After(simRecoveryTime):
+		in.trace.failf("ignored failure: %s goes on after a failed write to %s", m.Member(), place)
 	}
 }
 
 func (in *injector) crashAndRestart(ctx context.Context, members ...*simMember) {
-	in.fleet.crash(members...)
+	crash := pick(in.rng, in.fleet.cutPower, in.fleet.cutPower, in.fleet.kill)
+	crash(members...)
 	var restarts sync.WaitGroup
 	for _, m := range members {
 		restarts.Go(func() {

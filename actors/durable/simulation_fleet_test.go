@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"maps"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -75,6 +74,7 @@ type fleet struct {
 
 	mu      sync.Mutex
 	members map[string]*simMember // the running ones
+	volumes map[string]*volume
 }
 
 func newFleet(t *testing.T, rng *rand.Rand, trace *trace, founders []string, snapshotBytes int) *fleet {
@@ -89,6 +89,7 @@ func newFleet(t *testing.T, rng *rand.Rand, trace *trace, founders []string, sna
 		snapshotBytes: snapshotBytes,
 		freezing:      make(chan struct{}, 1),
 		members:       map[string]*simMember{},
+		volumes:       map[string]*volume{},
 	}
 	f.network = newSimNetwork(rng, f.audit, f.find)
 	for _, name := range founders {
@@ -103,7 +104,9 @@ func (f *fleet) start(name string) {
 	if f.trace.err() != nil {
 		return
 	}
-	disk := newSimDisk(f.rng, filepath.Join(f.dir, name), f.rehearseCrash)
+	disk := newSimDisk(f.rng, f.volume(name), f.rehearseCrash)
+	scope := &scope{TB: f.t}
+	scope.Cleanup(disk.close)
 	var self member.Member
 	cluster := &Cluster{
 		Members:   f.founders,
@@ -115,11 +118,12 @@ func (f *fleet) start(name string) {
 		cluster.Members = map[string]string{name: address(name)}
 		cluster.Join = true
 	}
-	o := Config{Member: name, Cluster: cluster, History: true, disk: disk.sync, snapshotBytes: f.snapshotBytes}
+	o := Config{Member: name, Cluster: cluster, History: true, disk: disk.writeLog, snapshotBytes: f.snapshotBytes}
 	o.HistoryFileBytes = 16 << 10
 	o.intercept = func(m node.StateMachine) node.StateMachine { return witnessMachine{m, f.witness, name} }
 	j, err := Open(disk.dir, o)
 	if err != nil {
+		scope.close()
 		f.trace.failf("a member cannot start: %v", err)
 		return
 	}
@@ -127,7 +131,6 @@ func (f *fleet) start(name string) {
 	self = member.Member{ID: j.contents.Identity.ID, Name: name, Address: address(name)}
 	f.trace.eventf("%v starts, and its log ends at %+v", self, j.contents.End())
 	f.audit.checkStart(j.store, j.contents)
-	scope := &scope{TB: f.t}
 	started, err := startEngine(scope, j, actors.Config{Logger: slog.New(traceHandler{f.trace, name})})
 	if err != nil {
 		scope.close()
@@ -142,6 +145,29 @@ func (f *fleet) start(name string) {
 	f.members[name] = m
 }
 
+// volume returns the volume of a member, which is empty at first.
+func (f *fleet) volume(name string) *volume {
+	f.mu.Lock()
+	v := f.volumes[name]
+	f.mu.Unlock()
+	if v == nil {
+		return f.replaceVolume(name, nil)
+	}
+	return v
+}
+
+// replaceVolume gives a member that is not running a volume with an image.
+func (f *fleet) replaceVolume(name string, image diskImage) *volume {
+	v, err := newVolume(filepath.Join(f.dir, name), image)
+	if err != nil {
+		f.trace.failf("writing the disk of %s: %v", name, err)
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.volumes[name] = v
+	return v
+}
+
 // watch checks a member's views, and that it does not stop by itself.
 func (f *fleet) watch(m *simMember) {
 	for view := range m.parts.node.Views() {
@@ -150,7 +176,7 @@ func (f *fleet) watch(m *simMember) {
 		}
 	}
 	<-m.engine.Done()
-	if err := m.engine.Err(); err != nil && !m.disk.isOff() {
+	if err := m.engine.Err(); err != nil && !m.disk.isOff() && !m.disk.hasFailed() {
 		f.trace.failf("a member has stopped: %s: %v", m.Member(), err)
 	}
 }
@@ -165,11 +191,11 @@ func (f *fleet) running() (members []*simMember) {
 	return members
 }
 
-// find returns the node of the member with an ID, or nil if it accepts no Raft messages now.
-func (f *fleet) find(id uint64) *node.Node {
+// find returns the member with an ID, or nil if it accepts no Raft messages now.
+func (f *fleet) find(id uint64) *simMember {
 	for _, m := range f.running() {
 		if m.parts.self.ID == id && m.ClusterID() != "" {
-			return m.parts.node
+			return m
 		}
 	}
 	return nil
@@ -249,13 +275,13 @@ func (f *fleet) rehearseCrash(d *simDisk) {
 		return
 	}
 	if err := f.checkImage(d); err != nil {
-		f.trace.failf("a member cannot start: if %s crashed during a write: %v", filepath.Base(d.dir), err)
+		f.trace.failf("a member cannot start: if %s crashed during a write: %v", d.dir, err)
 	}
 }
 
 // checkImage opens a copy of a disk. The caller must have called freeze.
 func (f *fleet) checkImage(d *simDisk) error {
-	image, err := d.image(historyDir)
+	image, err := d.volume.image(f.rng, historyDir)
 	if err != nil {
 		return err
 	}
@@ -263,7 +289,7 @@ func (f *fleet) checkImage(d *simDisk) error {
 	if err := image.writeTo(dir); err != nil {
 		return err
 	}
-	s, contents, err := store.Open(dir, store.Options{})
+	s, contents, err := store.Open(filepath.Join(dir, simDataDir), store.Options{})
 	if err != nil {
 		return err
 	}
@@ -271,22 +297,40 @@ func (f *fleet) checkImage(d *simDisk) error {
 	return s.Close()
 }
 
-// crash cuts the power of members at the same instant. Their directories then hold what a disk
+// cutPower cuts the power of members at the same instant. Their directories then hold what a disk
 // could hold after that.
-func (f *fleet) crash(members ...*simMember) {
-	thaw := f.freeze()
+func (f *fleet) cutPower(members ...*simMember) {
 	images := make([]diskImage, len(members))
+	thaw := f.freeze()
 	for i, m := range members {
 		var err error
-		images[i], err = m.disk.image()
+		images[i], err = m.disk.volume.image(f.rng, "")
 		if err != nil {
 			f.trace.failf("reading the disk of %s: %v", m.Member(), err)
 		}
-		f.trace.eventf("%s crashes", m.Member())
-		f.forget(m)
+		f.trace.eventf("%s loses power", m.Member())
 	}
+	f.halt(members, thaw)
+	for i, m := range members {
+		f.replaceVolume(m.Member(), images[i])
+	}
+}
+
+// kill ends the processes of members at the same instant. What they have not synced stays in the
+// page cache, where a later power cut can still lose it.
+func (f *fleet) kill(members ...*simMember) {
+	thaw := f.freeze()
+	for _, m := range members {
+		f.trace.eventf("%s is killed", m.Member())
+	}
+	f.halt(members, thaw)
+}
+
+// halt stops frozen members without letting them sync or send anything, and calls thaw.
+func (f *fleet) halt(members []*simMember, thaw func()) {
 	// No write may succeed after its image, so all disks fail before any goroutine wakes.
 	for _, m := range members {
+		f.forget(m)
 		m.disk.turnOff()
 	}
 	for _, m := range members {
@@ -295,16 +339,12 @@ func (f *fleet) crash(members ...*simMember) {
 		f.network.crash(address(m.Member()))
 	}
 	thaw()
-
-	for i, m := range members {
+	for _, m := range members {
 		m.scope.close() // this stops the engine and closes the journal
-		if err := images[i].writeTo(m.dir); err != nil {
-			f.trace.failf("writing the disk of %s: %v", m.Member(), err)
-		}
 	}
 }
 
-// wipe crashes a member and deletes its directory. If a fault has stopped the member, wipe first
+// wipe kills a member and deletes its directory. If a fault has stopped the member, wipe first
 // waits for its restart.
 func (f *fleet) wipe(name string) {
 	for {
@@ -312,10 +352,8 @@ func (f *fleet) wipe(name string) {
 		m := f.members[name]
 		f.mu.Unlock()
 		if m != nil && m.claim() {
-			f.crash(m)
-			if err := os.RemoveAll(m.dir); err != nil {
-				f.trace.failf("deleting the disk of %s: %v", name, err)
-			}
+			f.kill(m)
+			f.replaceVolume(name, nil)
 			return
 		}
 		if !sleep(f.trace.ctx, 50*time.Millisecond) {
@@ -325,7 +363,7 @@ func (f *fleet) wipe(name string) {
 }
 
 func (f *fleet) close() {
-	f.crash(f.running()...)
+	f.kill(f.running()...)
 	f.network.close()
 }
 

@@ -45,7 +45,7 @@ type simNetwork struct {
 	*fakeNetwork
 	rng   *rand.Rand
 	audit *audit
-	find  func(id uint64) *node.Node // returns nil if the member is down
+	find  func(id uint64) *simMember // returns nil if the member is down
 
 	ctx        context.Context // canceled by close
 	cancel     context.CancelFunc
@@ -56,7 +56,7 @@ type simNetwork struct {
 	cuts         map[[2]string]int // the number of partitions that cut each route
 }
 
-func newSimNetwork(rng *rand.Rand, audit *audit, find func(uint64) *node.Node) *simNetwork {
+func newSimNetwork(rng *rand.Rand, audit *audit, find func(uint64) *simMember) *simNetwork {
 	n := &simNetwork{fakeNetwork: newNetwork(), rng: rng, audit: audit, find: find, cuts: map[[2]string]int{}}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.change(func() {
@@ -129,7 +129,7 @@ func (n *simNetwork) decide(from, to uint64, risk int) fate {
 }
 
 // deliverLate calls deliver after a delay, if the addressee is running then.
-func (n *simNetwork) deliverLate(to uint64, delay time.Duration, deliver func(*node.Node)) {
+func (n *simNetwork) deliverLate(to uint64, delay time.Duration, deliver func(*simMember)) {
 	n.deliveries.Go(func() {
 		if !sleep(n.ctx, delay) {
 			return
@@ -152,8 +152,8 @@ func (l *simLinks) Send(m *raftpb.Message) {
 	fate := l.network.decide(l.self.ID, m.GetTo(), 1)
 	if fate.late > 0 {
 		late := proto.CloneOf(m)
-		l.network.deliverLate(m.GetTo(), fate.late, func(addressee *node.Node) {
-			_ = addressee.Receive(l.self, late) // it refuses a removed member
+		l.network.deliverLate(m.GetTo(), fate.late, func(addressee *simMember) {
+			_ = addressee.parts.node.Receive(l.self, late) // it refuses a removed member
 		})
 	}
 	if fate.onTime {
@@ -170,12 +170,16 @@ func (l *simLinks) SendSnapshot(ctx context.Context, to member.Member, term uint
 	}
 	fate := l.network.decide(l.self.ID, to.ID, risk)
 	if fate.late > 0 {
-		l.network.deliverLate(to.ID, fate.late, func(addressee *node.Node) {
+		l.network.deliverLate(to.ID, fate.late, func(addressee *simMember) {
+			addressee.disk.expectSnapshot()
 			// The sender no longer waits for the result.
-			_ = addressee.ReceiveSnapshot(l.network.ctx, l.self, term, bytes.NewReader(data))
+			_ = addressee.parts.node.ReceiveSnapshot(l.network.ctx, l.self, term, bytes.NewReader(data))
 		})
 	}
 	if fate.onTime {
+		if addressee := l.network.find(to.ID); addressee != nil {
+			addressee.disk.expectSnapshot()
+		}
 		return l.Network.SendSnapshot(ctx, to, term, bytes.NewReader(data))
 	}
 	sleep(ctx, randomDuration(l.network.rng, simTimeout))

@@ -38,6 +38,7 @@ const (
 // goroutines and Raft's timeouts are not seeded, so a failure prints a trace.
 func TestSimulation(t *testing.T) {
 	t.Parallel()
+	skipWithoutDirectorySyncs(t)
 	first := *firstSeed
 	if first == 0 {
 		first = 1 + rand.Uint64N(1e9)
@@ -63,6 +64,7 @@ func TestSimulation(t *testing.T) {
 // leases.
 func TestSimulationDetectsClockJump(t *testing.T) {
 	t.Parallel()
+	skipWithoutDirectorySyncs(t)
 	const jump = 300 * time.Millisecond
 	synctest.Test(t, func(t *testing.T) {
 		s := newSimulation(t, 1)
@@ -113,7 +115,7 @@ func newSimulation(t *testing.T, seed uint64) *simulation {
 		founders = simNames[:5]
 	}
 	// A member that lags receives a snapshot if they are frequent, and entries if they are rare.
-	snapshotBytes := pick(rng, 2<<10, 4<<10, 8<<10, 64<<10)
+	snapshotBytes := pick(rng, 1<<10, 2<<10, 4<<10, 8<<10, 32<<10)
 
 	s := &simulation{t: t, seed: seed, trace: newTrace()}
 	s.trace.eventf("%d members, a snapshot every %d bytes", len(founders), snapshotBytes)

@@ -16,6 +16,10 @@ const (
 	FileMode fs.FileMode = 0o600
 )
 
+// Sync syncs a file or a directory. Every sync in a data directory must use it, apart from those
+// within etcd's log, because the simulation replaces it to learn what a power cut would lose.
+var Sync = (*os.File).Sync
+
 // MakeDir is like os.MkdirAll, but syncs each new directory.
 func MakeDir(dir string) error {
 	info, err := os.Stat(dir)
@@ -43,7 +47,7 @@ func Replace(path string, data []byte) error {
 	}
 	_, err = file.Write(data)
 	if err == nil {
-		err = file.Sync()
+		err = Sync(file)
 	}
 	closeErr := file.Close()
 	if err == nil {
@@ -71,7 +75,7 @@ func syncDir(goos, path string) error {
 		return err
 	}
 	defer dir.Close()
-	return dir.Sync()
+	return Sync(dir)
 }
 
 // A SyncWriter writes a large file and syncs it in steps. One large sync at the end would stall the
@@ -90,7 +94,7 @@ func (w *SyncWriter) Write(data []byte) (total int, err error) {
 		w.unsynced += n
 		if err == nil && w.unsynced >= w.Interval {
 			w.unsynced = 0
-			err = w.File.Sync()
+			err = Sync(w.File)
 		}
 		if err != nil {
 			return total, err

@@ -52,7 +52,7 @@ func (j *janitor) run(ctx context.Context) (err error) {
 			}
 		case <-syncDue:
 			syncDue = nil
-			err = j.markFile.Sync()
+			err = files.Sync(j.markFile)
 		case <-moveCheck.C:
 			err = j.checkNotMoved()
 		case r := <-j.retention:

@@ -164,14 +164,14 @@ func (l *logWriter) lowerMark(last Position) error {
 	if err := l.moveMark(last); err != nil {
 		return err
 	}
-	return l.markFile.Sync()
+	return files.Sync(l.markFile)
 }
 
 // close closes the files. It syncs them first if sync is set.
 func (l *logWriter) close(sync bool) error {
 	var syncErr error
 	if sync {
-		syncErr = l.markFile.Sync()
+		syncErr = files.Sync(l.markFile)
 	} else {
 		l.wal.SetUnsafeNoFsync()
 	}

@@ -149,7 +149,7 @@ func stageSnapshot(dir string, write func(io.Writer) error) (s Snapshot, err err
 	}
 	err = write(&files.SyncWriter{File: file, Interval: snapshotSyncBytes})
 	if err == nil {
-		err = file.Sync()
+		err = files.Sync(file)
 	}
 	closeErr := file.Close()
 	if err == nil {
