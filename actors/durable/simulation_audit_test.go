@@ -20,6 +20,8 @@ type audit struct {
 	terms     map[uint64]*termRecord
 	lastLed   uint64                    // the latest term that has had a leader
 	committed map[uint64]committedEntry // by index
+	ids       map[string]uint64         // of the members that have a directory, by name
+	applied   map[uint64]uint64         // the highest index, by ID
 	snapshots int                       // the number that were sent
 }
 
@@ -39,7 +41,13 @@ type committedEntry struct {
 }
 
 func newAudit(trace *trace) *audit {
-	return &audit{trace: trace, terms: map[uint64]*termRecord{}, committed: map[uint64]committedEntry{}}
+	return &audit{
+		trace:     trace,
+		terms:     map[uint64]*termRecord{},
+		committed: map[uint64]committedEntry{},
+		ids:       map[string]uint64{},
+		applied:   map[uint64]uint64{},
+	}
 }
 
 func (a *audit) String() string {
@@ -65,6 +73,19 @@ func (a *audit) recordLeader(term uint64, leader member.Member) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.setLeader(term, leader)
+}
+
+// recordIdentity records the ID of a member, or 0 if its directory has been deleted.
+func (a *audit) recordIdentity(name string, id uint64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.ids[name] = id
+}
+
+func (a *audit) recordApplied(m member.Member, index uint64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.applied[m.ID] = max(a.applied[m.ID], index)
 }
 
 func (a *audit) recordSnapshot(leader member.Member, term uint64) {
@@ -157,15 +178,18 @@ func (a *audit) commit(term, upTo uint64) {
 }
 
 // checkStart checks that a newly opened store holds everything that its member has promised.
-func (a *audit) checkStart(s *store.Store, contents *store.Contents) {
-	m := member.Member{ID: contents.Identity.ID, Name: contents.Identity.Name}
+func (a *audit) checkStart(name string, s *store.Store, contents *store.Contents) {
+	m := member.Member{ID: contents.Identity.ID, Name: name}
 	state, _, _ := s.InitialState() // it is in memory
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	if id := a.ids[name]; id != 0 && id != m.ID {
+		a.trace.failf("forgotten identity: %v had the ID %x", m, id)
+	}
 	for _, err := range contents.Ignored {
 		a.trace.failf("corrupt snapshot: %v has one, although its disk has corrupted nothing: %v", m, err)
 	}
-	var promised uint64 // the log must reach this index
+	promised := a.applied[m.ID] // the log must reach this index
 	for term, record := range a.terms {
 		if record.senders[m.ID] && state.GetTerm() < term {
 			a.trace.failf("forgotten term: %v has sent a message in term %d, but starts in term %d",
@@ -183,7 +207,8 @@ func (a *audit) checkStart(s *store.Store, contents *store.Contents) {
 	}
 
 	if end := contents.End().Index; end < promised {
-		a.trace.failf("forgotten entry: %v has acknowledged entry %d, but its log ends with entry %d", m, promised, end)
+		a.trace.failf("forgotten entry: %v has acknowledged or applied entry %d, but its log ends with entry %d",
+			m, promised, end)
 	}
 	for _, e := range contents.Entries {
 		known, ok := a.committed[e.GetIndex()]

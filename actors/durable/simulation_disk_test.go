@@ -8,10 +8,13 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/leasekeeper/lkactor/actors/durable/internal/store"
 )
@@ -64,6 +67,7 @@ type simDisk struct {
 	rehearse  func(*simDisk) // checks the image of a write that is in progress
 
 	mu         sync.Mutex
+	opened     bool // Open has returned
 	off        bool
 	failed     bool // a write has failed, so the member must stop
 	slowUntil  time.Time
@@ -81,6 +85,14 @@ func newSimDisk(rng *rand.Rand, v *volume, rehearse func(*simDisk)) *simDisk {
 }
 
 func (d *simDisk) close() { simDisks.Delete(d.volume.root) }
+
+// finishOpening must be called when Open has returned. It rehearses a crash at that moment.
+func (d *simDisk) finishOpening() {
+	d.mu.Lock()
+	d.opened = true
+	d.mu.Unlock()
+	d.rehearse(d)
+}
 
 // slowDown makes the writes that begin within a period take up to delay.
 func (d *simDisk) slowDown(period, delay time.Duration) {
@@ -134,18 +146,52 @@ func (d *simDisk) writeLog(write func() error) error {
 	p := d.plan(store.LogDir)
 	p.rehearses = p.rehearses || rare
 	begin := func() error {
-		// Otherwise no crash can come before the end of the write, which saves reading the file.
-		if p.rehearses || p.trap.phase != "" {
-			if err := d.volume.beginLogWrite(filepath.Join(d.dir, store.LogDir)); err != nil {
-				return err
-			}
+		// Reading the file is worthwhile only if a crash can come before the end of the write.
+		if !p.rehearses && p.trap.phase == "" {
+			return write()
 		}
-		return write()
+		if err := d.volume.beginLogWrite(filepath.Join(d.dir, store.LogDir)); err != nil {
+			return err
+		}
+		return requireLogSync(write)
 	}
 	return d.perform(p, begin, func() error {
 		d.volume.endLogWrite()
 		return nil
 	})
+}
+
+// logMetrics has the histogram in which etcd's library counts the syncs of all logs.
+var logMetrics = func() *prometheus.Registry {
+	same := prometheus.NewHistogram(prometheus.HistogramOpts{
+		Name: "etcd_disk_wal_fsync_duration_seconds",
+		Help: "The latency distributions of fsync called by WAL.",
+	})
+	registered, ok := errors.AsType[prometheus.AlreadyRegisteredError](prometheus.Register(same))
+	if !ok {
+		panic("etcd's library has changed the name or the help text of its metric for syncs")
+	}
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(registered.ExistingCollector)
+	return registry
+}()
+
+func countLogSyncs() uint64 {
+	families, _ := logMetrics.Gather() // a histogram cannot fail
+	return families[0].GetMetric()[0].GetHistogram().GetSampleCount()
+}
+
+// requireLogSync calls write, and returns an error if that has not synced the log. Another log's
+// sync can hide a missing one, but not every time.
+func requireLogSync(write func() error) error {
+	before := countLogSyncs()
+	if err := write(); err != nil {
+		return err
+	}
+	if countLogSyncs() == before {
+		return errors.New("the write was not synced")
+	}
+	return nil
 }
 
 // isBetweenTerms reports whether the member has no entry of its term yet. It may then be about to
@@ -167,13 +213,7 @@ func (d *simDisk) isBetweenTerms() (bool, error) {
 func (d *simDisk) syncFile(path string) error {
 	relative := strings.TrimPrefix(path, d.dir+string(filepath.Separator))
 	place, _, _ := strings.Cut(relative, string(filepath.Separator))
-	var p plan
-	// The identity is written under a mutex, and waiting for a mutex stops the bubble's clock.
-	switch place {
-	case store.LogDir, store.SnapshotDir, store.MarkFile, historyDir:
-		p = d.plan(place)
-	}
-	return d.perform(p, func() error { return nil }, func() error { return d.volume.sync(path) })
+	return d.perform(d.plan(place), func() error { return nil }, func() error { return d.volume.sync(path) })
 }
 
 // A plan says what happens to one write. The zero value lets it succeed at once.
@@ -186,6 +226,13 @@ type plan struct {
 func (d *simDisk) plan(place string) (p plan) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if !d.opened {
+		return plan{delay: randomDuration(d.rng, time.Millisecond), rehearses: d.rng.IntN(8) == 0}
+	}
+	// The identity is written under a mutex, and waiting for a mutex stops the bubble's clock.
+	if !slices.Contains([]string{store.LogDir, store.SnapshotDir, store.MarkFile, historyDir}, place) {
+		return plan{}
+	}
 	if d.trap != nil && d.trap.place == place {
 		if d.trap.skip == 0 {
 			p.trap = *d.trap

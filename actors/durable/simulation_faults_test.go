@@ -229,7 +229,10 @@ func (in *injector) restart(ctx context.Context, m *simMember) {
 func (in *injector) transfer(ctx context.Context, m *simMember) {
 	ctx, cancel := context.WithTimeout(ctx, 4*simTimeout)
 	defer cancel()
-	name := pick(in.rng, "", pick(in.rng, simNames[:3]...))
+	name := ""
+	if successor := in.fleet.random(); successor != nil && in.rng.IntN(2) == 0 {
+		name = successor.Member()
+	}
 	in.trace.eventf("asking %s for a transfer to %q", m.Member(), name)
 	_ = m.TransferLeader(ctx, name) // the other faults can make it fail
 }

@@ -11,7 +11,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -19,7 +18,6 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/node"
-	"github.com/leasekeeper/lkactor/actors/durable/internal/store"
 )
 
 // simNames are the names of the machines. The founders run on the first ones, under the same names.
@@ -41,6 +39,9 @@ type simMember struct {
 
 // claim reports whether the caller may stop or crash m. It returns true only once.
 func (m *simMember) claim() bool { return m.claimed.CompareAndSwap(false, true) }
+
+// acceptsMessages reports whether m has a port, and has started Raft.
+func (m *simMember) acceptsMessages() bool { return m.parts.server != nil && m.ClusterID() != "" }
 
 // A scope runs its cleanups before the test ends. Otherwise every run of every member would stay in
 // memory.
@@ -67,7 +68,6 @@ type fleet struct {
 	witness       *witness
 	network       *simNetwork
 	dir           string
-	founders      map[string]string // their addresses, by name
 	snapshotBytes int
 
 	freezing chan struct{} // a semaphore, because synctest.Wait must not be called concurrently
@@ -75,9 +75,10 @@ type fleet struct {
 	mu      sync.Mutex
 	members map[string]*simMember // the running ones
 	volumes map[string]*volume
+	listed  []string // see list
 }
 
-func newFleet(t *testing.T, rng *rand.Rand, trace *trace, founders []string, snapshotBytes int) *fleet {
+func newFleet(t *testing.T, rng *rand.Rand, trace *trace, snapshotBytes int) *fleet {
 	f := &fleet{
 		t:             t,
 		rng:           rng,
@@ -85,17 +86,43 @@ func newFleet(t *testing.T, rng *rand.Rand, trace *trace, founders []string, sna
 		audit:         newAudit(trace),
 		witness:       newWitness(trace),
 		dir:           tempDir(t),
-		founders:      map[string]string{},
 		snapshotBytes: snapshotBytes,
 		freezing:      make(chan struct{}, 1),
 		members:       map[string]*simMember{},
 		volumes:       map[string]*volume{},
 	}
 	f.network = newSimNetwork(rng, f.audit, f.find)
-	for _, name := range founders {
-		f.founders[name] = address(name)
-	}
 	return f
+}
+
+// list makes the named members start with each other's addresses from now on, and all others with
+// Cluster.Join. A member that is listed alone starts as a single server.
+func (f *fleet) list(names ...string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.listed = slices.Clone(names)
+}
+
+// cluster returns the settings with which a member starts, or nil for a single server.
+func (f *fleet) cluster(name string) *Cluster {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	c := &Cluster{
+		Members: map[string]string{name: address(name)},
+		Timeout: simTimeout,
+		network: host{f.network.fakeNetwork, address(name)},
+	}
+	if !slices.Contains(f.listed, name) {
+		c.Join = true
+		return c
+	}
+	if len(f.listed) == 1 {
+		return nil
+	}
+	for _, other := range f.listed {
+		c.Members[other] = address(other)
+	}
+	return c
 }
 
 // start starts a member that is not running, on its directory if it has one. It does nothing after
@@ -104,23 +131,17 @@ func (f *fleet) start(name string) {
 	if f.trace.err() != nil {
 		return
 	}
-	disk := newSimDisk(f.rng, f.volume(name), f.rehearseCrash)
+	disk := newSimDisk(f.rng, f.volume(name), func(d *simDisk) { f.rehearseCrash(name, d) })
 	scope := &scope{TB: f.t}
 	scope.Cleanup(disk.close)
 	var self member.Member
-	cluster := &Cluster{
-		Members:   f.founders,
-		Timeout:   simTimeout,
-		network:   host{f.network.fakeNetwork, address(name)},
-		intercept: func(links node.Network) node.Network { return &simLinks{links, f.network, self} },
-	}
-	if f.founders[name] == "" {
-		cluster.Members = map[string]string{name: address(name)}
-		cluster.Join = true
+	cluster := f.cluster(name)
+	if cluster != nil {
+		cluster.intercept = func(links node.Network) node.Network { return &simLinks{links, f.network, self} }
 	}
 	o := Config{Member: name, Cluster: cluster, History: true, disk: disk.writeLog, snapshotBytes: f.snapshotBytes}
 	o.HistoryFileBytes = 16 << 10
-	o.intercept = func(m node.StateMachine) node.StateMachine { return witnessMachine{m, f.witness, name} }
+	o.intercept = func(m node.StateMachine) node.StateMachine { return witnessMachine{m, f.witness, f.audit, self} }
 	j, err := Open(disk.dir, o)
 	if err != nil {
 		scope.close()
@@ -130,7 +151,9 @@ func (f *fleet) start(name string) {
 
 	self = member.Member{ID: j.contents.Identity.ID, Name: name, Address: address(name)}
 	f.trace.eventf("%v starts, and its log ends at %+v", self, j.contents.End())
-	f.audit.checkStart(j.store, j.contents)
+	f.audit.checkStart(name, j.store, j.contents)
+	f.audit.recordIdentity(name, self.ID)
+	disk.finishOpening()
 	started, err := startEngine(scope, j, actors.Config{Logger: slog.New(traceHandler{f.trace, name})})
 	if err != nil {
 		scope.close()
@@ -194,7 +217,7 @@ func (f *fleet) running() (members []*simMember) {
 // find returns the member with an ID, or nil if it accepts no Raft messages now.
 func (f *fleet) find(id uint64) *simMember {
 	for _, m := range f.running() {
-		if m.parts.self.ID == id && m.ClusterID() != "" {
+		if m.parts.self.ID == id && m.acceptsMessages() {
 			return m
 		}
 	}
@@ -227,7 +250,7 @@ func (f *fleet) leader() (leader *simMember) {
 // would. Otherwise an election takes about as long as the old leader needs to step down. It returns
 // the candidate, or nil if there is none.
 func (f *fleet) forceElection(old *simMember) *simMember {
-	candidates := slices.DeleteFunc(f.running(), func(m *simMember) bool { return m == old || m.ClusterID() == "" })
+	candidates := slices.DeleteFunc(f.running(), func(m *simMember) bool { return m == old || !m.acceptsMessages() })
 	if len(candidates) == 0 {
 		return nil
 	}
@@ -258,107 +281,40 @@ func (f *fleet) stop(m *simMember) {
 	m.scope.close()
 }
 
-// freeze waits until all other goroutines are blocked. They stay so until the caller wakes one or
-// sleeps. The caller must call thaw.
-func (f *fleet) freeze() (thaw func()) {
-	f.freezing <- struct{}{}
-	synctest.Wait()
-	return func() { <-f.freezing }
+// named returns nil if the member is not running.
+func (f *fleet) named(name string) *simMember {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.members[name]
 }
 
-// rehearseCrash checks that a member could start if it crashed now. That is much cheaper than a
-// crash, and so reaches many more of the rare writes.
-func (f *fleet) rehearseCrash(d *simDisk) {
-	thaw := f.freeze()
-	defer thaw()
-	if d.isOff() {
-		return
-	}
-	if err := f.checkImage(d); err != nil {
-		f.trace.failf("a member cannot start: if %s crashed during a write: %v", d.dir, err)
-	}
-}
-
-// checkImage opens a copy of a disk. The caller must have called freeze.
-func (f *fleet) checkImage(d *simDisk) error {
-	image, err := d.volume.image(f.rng, historyDir)
-	if err != nil {
-		return err
-	}
-	dir := filepath.Join(f.dir, "copy")
-	if err := image.writeTo(dir); err != nil {
-		return err
-	}
-	s, contents, err := store.Open(filepath.Join(dir, simDataDir), store.Options{})
-	if err != nil {
-		return err
-	}
-	f.audit.checkStart(s, contents)
-	return s.Close()
-}
-
-// cutPower cuts the power of members at the same instant. Their directories then hold what a disk
-// could hold after that.
-func (f *fleet) cutPower(members ...*simMember) {
-	images := make([]diskImage, len(members))
-	thaw := f.freeze()
-	for i, m := range members {
-		var err error
-		images[i], err = m.disk.volume.image(f.rng, "")
-		if err != nil {
-			f.trace.failf("reading the disk of %s: %v", m.Member(), err)
-		}
-		f.trace.eventf("%s loses power", m.Member())
-	}
-	f.halt(members, thaw)
-	for i, m := range members {
-		f.replaceVolume(m.Member(), images[i])
-	}
-}
-
-// kill ends the processes of members at the same instant. What they have not synced stays in the
-// page cache, where a later power cut can still lose it.
-func (f *fleet) kill(members ...*simMember) {
-	thaw := f.freeze()
-	for _, m := range members {
-		f.trace.eventf("%s is killed", m.Member())
-	}
-	f.halt(members, thaw)
-}
-
-// halt stops frozen members without letting them sync or send anything, and calls thaw.
-func (f *fleet) halt(members []*simMember, thaw func()) {
-	// No write may succeed after its image, so all disks fail before any goroutine wakes.
-	for _, m := range members {
-		f.forget(m)
-		m.disk.turnOff()
-	}
-	for _, m := range members {
-		m.parts.cancel()
-		m.disk.interrupt()
-		f.network.crash(address(m.Member()))
-	}
-	thaw()
-	for _, m := range members {
-		m.scope.close() // this stops the engine and closes the journal
-	}
-}
-
-// wipe kills a member and deletes its directory. If a fault has stopped the member, wipe first
-// waits for its restart.
-func (f *fleet) wipe(name string) {
+// awaitClaim claims a member. If a fault has claimed it, awaitClaim first waits for its restart. It
+// returns nil after a failure.
+func (f *fleet) awaitClaim(name string) *simMember {
 	for {
-		f.mu.Lock()
-		m := f.members[name]
-		f.mu.Unlock()
-		if m != nil && m.claim() {
-			f.kill(m)
-			f.replaceVolume(name, nil)
-			return
+		if m := f.named(name); m != nil && m.claim() {
+			return m
 		}
 		if !sleep(f.trace.ctx, 50*time.Millisecond) {
-			return
+			return nil
 		}
+	}
+}
+
+// restart stops a member, and starts it with the current list.
+func (f *fleet) restart(name string) {
+	if m := f.awaitClaim(name); m != nil {
+		f.stop(m)
+		f.start(name)
+	}
+}
+
+// wipe kills a member and deletes its directory.
+func (f *fleet) wipe(name string) {
+	if m := f.awaitClaim(name); m != nil {
+		f.kill(m)
+		f.replaceVolume(name, nil)
+		f.audit.recordIdentity(name, 0)
 	}
 }
 

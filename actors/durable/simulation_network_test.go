@@ -153,7 +153,7 @@ func (l *simLinks) Send(m *raftpb.Message) {
 	if fate.late > 0 {
 		late := proto.CloneOf(m)
 		l.network.deliverLate(m.GetTo(), fate.late, func(addressee *simMember) {
-			_ = addressee.parts.node.Receive(l.self, late) // it refuses a removed member
+			_ = addressee.parts.node.Receive(l.self, late) // the message is valid
 		})
 	}
 	if fate.onTime {

@@ -2,6 +2,7 @@ package durable
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -11,12 +12,13 @@ import (
 // An operator adds, replaces and removes members, one at a time. A change that the faults delay
 // continues during the recovery.
 type operator struct {
-	rng      *rand.Rand
-	trace    *trace
-	fleet    *fleet
-	founders int
+	rng   *rand.Rand
+	trace *trace
+	fleet *fleet
+	usual int // the number of voters stays within one of this
 
-	additions int // the number of members that have been added
+	additions int  // the number of members that have been added
+	single    bool // the only member runs as a single server
 
 	wanted []string // the names of the voters once the change is complete
 	// change requests the current change from a member. It is nil if there is none.
@@ -25,46 +27,72 @@ type operator struct {
 }
 
 func newOperator(rng *rand.Rand, trace *trace, fleet *fleet, founders []string) *operator {
-	return &operator{rng: rng, trace: trace, fleet: fleet, founders: len(founders), wanted: slices.Clone(founders)}
-}
-
-func (o *operator) run(ctx context.Context) {
-	for o.finish(ctx) == nil && sleep(ctx, randomDuration(o.rng, simRoundTime)) {
-		o.begin()
+	return &operator{
+		rng:    rng,
+		trace:  trace,
+		fleet:  fleet,
+		usual:  max(len(founders), 2),
+		single: len(founders) == 1,
+		wanted: slices.Clone(founders),
 	}
 }
 
-// begin chooses a change, and starts or wipes the member that it concerns.
-func (o *operator) begin() {
-	size := len(o.wanted)
+// isSmall reports whether the cluster stays between one and three voters.
+func (o *operator) isSmall() bool { return o.usual == 2 }
+
+func (o *operator) run(ctx context.Context) {
+	maxPause := simRoundTime
+	if o.isSmall() {
+		maxPause /= 3
+	}
+	for o.finish(ctx) == nil && sleep(ctx, randomDuration(o.rng, maxPause)) {
+		size := len(o.wanted)
+		switch kind := o.rng.IntN(3); {
+		case kind == 0 && size > 2: // two voters have no quorum without a disk
+			o.beginReplacement()
+		case size < o.usual || (kind == 1 && size == o.usual):
+			o.beginAddition()
+		default:
+			o.beginRemoval()
+		}
+	}
+}
+
+func (o *operator) beginReplacement() {
 	name := pick(o.rng, o.wanted...)
-	switch kind := o.rng.IntN(3); {
-	case kind == 0 && size > 2: // two voters have no quorum without a disk
-		o.trace.eventf("operator: %s loses its disk", name)
-		o.fleet.wipe(name)
-		o.fleet.start(name)
-		o.change = func(ctx context.Context, m *simMember) error {
-			return m.ReplaceMember(ctx, name, address(name))
-		}
+	o.trace.eventf("operator: %s loses its disk", name)
+	o.fleet.wipe(name)
+	o.fleet.start(name)
+	o.change = func(ctx context.Context, m *simMember) error { return m.ReplaceMember(ctx, name, address(name)) }
+}
 
-	case size < o.founders || (kind == 1 && size == o.founders):
-		o.additions++
-		name = fmt.Sprint(pick(o.rng, others(o.wanted)...), o.additions)
-		o.trace.eventf("operator: adding %s", name)
-		o.wanted = append(o.wanted, name)
-		o.fleet.start(name)
-		o.change = func(ctx context.Context, m *simMember) error { return m.AddMember(ctx, name, address(name)) }
+func (o *operator) beginAddition() {
+	o.additions++
+	name := fmt.Sprint(pick(o.rng, others(o.wanted)...), o.additions)
+	o.trace.eventf("operator: adding %s", name)
+	o.wanted = append(o.wanted, name)
+	if o.single { // it needs a port, and may be given the full list or only its own address
+		o.single = false
+		o.fleet.list(pick(o.rng, o.wanted, nil)...)
+		o.fleet.restart(o.wanted[0])
+	}
+	o.fleet.start(name)
+	o.change = func(ctx context.Context, m *simMember) error { return m.AddMember(ctx, name, address(name)) }
+}
 
-	default:
-		o.trace.eventf("operator: removing %s", name)
-		o.wanted = slices.DeleteFunc(o.wanted, func(other string) bool { return other == name })
-		o.leaving = name
-		o.change = func(ctx context.Context, m *simMember) error {
-			if m.Leader() == name {
-				return m.TransferLeader(ctx, "")
-			}
-			return m.RemoveMember(ctx, name)
+func (o *operator) beginRemoval() {
+	name := pick(o.rng, o.wanted...)
+	o.trace.eventf("operator: removing %s", name)
+	o.wanted = slices.DeleteFunc(o.wanted, func(other string) bool { return other == name })
+	o.leaving = name
+	if len(o.wanted) == 1 {
+		o.fleet.list() // the last member would wait for the listed ones at each start
+	}
+	o.change = func(ctx context.Context, m *simMember) error {
+		if m.Leader() == name {
+			return m.TransferLeader(ctx, "")
 		}
+		return m.RemoveMember(ctx, name)
 	}
 }
 
@@ -86,12 +114,36 @@ func (o *operator) finish(ctx context.Context) error {
 		o.trace.eventf("operator: the voters are %v", o.wanted)
 		o.change = nil
 	}
-	if o.leaving != "" {
-		sleep(ctx, randomDuration(o.rng, 4*simTimeout)) // a removed member must do no harm
-		o.fleet.wipe(o.leaving)
-		o.leaving = ""
+	if o.leaving == "" {
+		return nil
+	}
+	sleep(ctx, randomDuration(o.rng, 4*simTimeout)) // a removed member must do no harm
+	o.fleet.wipe(o.leaving)
+	o.leaving = ""
+	if len(o.wanted) == 1 && o.rng.IntN(2) == 0 {
+		o.trace.eventf("operator: %s becomes a single server", o.wanted[0])
+		o.single = true
+		o.fleet.list(o.wanted...)
+		o.fleet.restart(o.wanted[0])
 	}
 	return nil
+}
+
+// errLastVoterStuck ends a run without failing it. It is a documented limit of the product.
+var errLastVoterStuck = errors.New("going from two voters to one has left no leader")
+
+// isLastVoterStuck reports whether only the second to last voter knows that it has been removed.
+// It no longer campaigns, and it denies its vote to the last one, whose log is shorter.
+func (o *operator) isLastVoterStuck() bool {
+	last := o.fleet.named(o.wanted[0])
+	removed := o.fleet.named(o.leaving)
+	if len(o.wanted) > 1 || last == nil || removed == nil {
+		return false
+	}
+	knows := func(m *simMember) bool { return m.parts.node.Members().IsRemoved(removed.parts.self.ID) }
+	lastEnd, _ := last.store.LastIndex() // it is in memory
+	removedEnd, _ := removed.store.LastIndex()
+	return knows(removed) && !knows(last) && lastEnd < removedEnd
 }
 
 // isComplete reports whether the wanted members are running, and know each other as the voters.

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/node"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	requests "github.com/leasekeeper/lkactor/sequencer/request"
@@ -96,13 +97,13 @@ func (w *witness) checkNotLogged(a *attempt) {
 }
 
 // recordEntry checks an entry that a member is about to apply.
-func (w *witness) recordEntry(member string, e *raftpb.Entry) {
+func (w *witness) recordEntry(name string, e *raftpb.Entry) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	index := e.GetIndex()
 	if known, ok := w.entries[index]; ok {
 		if !bytes.Equal(known, e.Data) {
-			w.trace.failf("different entries: %s applies another entry %d than was applied before", member, index)
+			w.trace.failf("different entries: %s applies another entry %d than was applied before", name, index)
 		}
 		return
 	}
@@ -110,7 +111,7 @@ func (w *witness) recordEntry(member string, e *raftpb.Entry) {
 
 	entry := new(pb.LogEntry)
 	if err := proto.Unmarshal(e.Data, entry); err != nil {
-		w.trace.failf("invalid entry: entry %d of %s: %v", index, member, err)
+		w.trace.failf("invalid entry: entry %d of %s: %v", index, name, err)
 	}
 	for _, cmd := range entry.GetProposal().GetCommands() {
 		w.recordCommand(index, cmd)
@@ -137,14 +138,17 @@ func (w *witness) recordCommand(index uint64, cmd *pb.Command) {
 	w.checkNotLogged(a)
 }
 
-// A witnessMachine shows a member's entries to a witness. It implements node.StateMachine.
+// A witnessMachine shows a member's entries to a witness and an audit. It implements
+// node.StateMachine.
 type witnessMachine struct {
 	node.StateMachine
 	witness *witness
-	member  string
+	audit   *audit
+	member  member.Member
 }
 
 func (m witnessMachine) Apply(e *raftpb.Entry) error {
-	m.witness.recordEntry(m.member, e)
+	m.witness.recordEntry(m.member.Name, e)
+	m.audit.recordApplied(m.member, e.GetIndex())
 	return m.StateMachine.Apply(e)
 }
