@@ -22,6 +22,7 @@ type audit struct {
 	committed map[uint64]committedEntry // by index
 	ids       map[string]uint64         // of the members that have a directory, by name
 	applied   map[uint64]uint64         // the highest index, by ID
+	tables    map[uint64]*member.Table  // one that each member has applied, by ID
 	snapshots int                       // the number that were sent
 }
 
@@ -47,6 +48,7 @@ func newAudit(trace *trace) *audit {
 		committed: map[uint64]committedEntry{},
 		ids:       map[string]uint64{},
 		applied:   map[uint64]uint64{},
+		tables:    map[uint64]*member.Table{},
 	}
 }
 
@@ -86,6 +88,12 @@ func (a *audit) recordApplied(m member.Member, index uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.applied[m.ID] = max(a.applied[m.ID], index)
+}
+
+func (a *audit) recordMembers(m member.Member, table *member.Table) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.tables[m.ID] = table
 }
 
 func (a *audit) recordSnapshot(leader member.Member, term uint64) {
@@ -189,6 +197,9 @@ func (a *audit) checkStart(name string, s *store.Store, contents *store.Contents
 	for _, err := range contents.Ignored {
 		a.trace.failf("corrupt snapshot: %v has one, although its disk has corrupted nothing: %v", m, err)
 	}
+	if table := a.tables[m.ID]; table != nil && precedes(contents.Members, table) {
+		a.trace.failf("forgotten change: %v has had the members %v, but starts with %v", m, table, contents.Members)
+	}
 	promised := a.applied[m.ID] // the log must reach this index
 	for term, record := range a.terms {
 		if record.senders[m.ID] && state.GetTerm() < term {
@@ -210,11 +221,29 @@ func (a *audit) checkStart(name string, s *store.Store, contents *store.Contents
 		a.trace.failf("forgotten entry: %v has acknowledged or applied entry %d, but its log ends with entry %d",
 			m, promised, end)
 	}
+	previous := contents.Snapshot.Term
 	for _, e := range contents.Entries {
+		if e.GetTerm() < previous {
+			a.trace.failf("revived entry: %v has entry %d of term %d after one of term %d",
+				m, e.GetIndex(), e.GetTerm(), previous)
+		}
+		previous = e.GetTerm()
 		known, ok := a.committed[e.GetIndex()]
 		if ok && e.GetIndex() <= state.GetCommit() && e.GetTerm() != known.term {
 			a.trace.failf("lost entry: entry %d of term %d was committed, but %v has committed one of term %d",
 				e.GetIndex(), known.term, m, e.GetTerm())
 		}
 	}
+}
+
+// precedes reports whether table t lacks an addition, a promotion or a removal that u has.
+func precedes(t, u *member.Table) bool {
+	for _, m := range u.Members {
+		listed, ok := t.Find(m.ID)
+		hasChanges := ok && (listed.Voter || !m.Voter)
+		if !hasChanges && !t.IsRemoved(m.ID) {
+			return true
+		}
+	}
+	return len(t.Removed) < len(u.Removed)
 }

@@ -23,6 +23,9 @@ func (f *fleet) rehearseCrash(name string, d *simDisk) {
 	if d.isOff() {
 		return
 	}
+	if m := f.named(name); m != nil {
+		f.audit.recordMembers(m.parts.self, m.parts.node.Members())
+	}
 	if err := f.checkImage(name, d); err != nil {
 		f.trace.failf("a member cannot start: if %s crashed now: %v", name, err)
 	}
@@ -79,6 +82,7 @@ func (f *fleet) kill(members ...*simMember) {
 func (f *fleet) halt(members []*simMember, thaw func()) {
 	// No write may succeed after its image, so all disks fail before any goroutine wakes.
 	for _, m := range members {
+		f.audit.recordMembers(m.parts.self, m.parts.node.Members())
 		f.forget(m)
 		m.disk.turnOff()
 	}

@@ -70,6 +70,7 @@ type simDisk struct {
 	opened     bool // Open has returned
 	off        bool
 	failed     bool // a write has failed, so the member must stop
+	slowPlace  string
 	slowUntil  time.Time
 	slowDelay  time.Duration // the most that a write takes until then
 	trap       *trap
@@ -94,10 +95,12 @@ func (d *simDisk) finishOpening() {
 	d.rehearse(d)
 }
 
-// slowDown makes the writes that begin within a period take up to delay.
-func (d *simDisk) slowDown(period, delay time.Duration) {
+// slowDown makes the writes that begin within a period take up to delay. Unless place is empty, it
+// affects only the writes to that place, so that the others overtake them.
+func (d *simDisk) slowDown(place string, period, delay time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	d.slowPlace = place
 	d.slowUntil = time.Now().Add(period)
 	d.slowDelay = delay
 }
@@ -111,11 +114,11 @@ func (d *simDisk) setTrap(place string, phase writePhase, skip int) <-chan struc
 	return d.trap.reached
 }
 
-// expectSnapshot rehearses a crash at each step of installing a snapshot.
-func (d *simDisk) expectSnapshot() {
+// rehearseNext rehearses a crash during each of the next writes.
+func (d *simDisk) rehearseNext(writes int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.rehearsals = 6
+	d.rehearsals = max(d.rehearsals, writes)
 }
 
 // turnOff makes all writes fail. Those in progress return once interrupt is called.
@@ -244,7 +247,7 @@ func (d *simDisk) plan(place string) (p plan) {
 	if place == historyDir {
 		return p
 	}
-	if time.Now().Before(d.slowUntil) {
+	if time.Now().Before(d.slowUntil) && (d.slowPlace == "" || d.slowPlace == place) {
 		p.delay = randomDuration(d.rng, d.slowDelay)
 	}
 	odds := 200

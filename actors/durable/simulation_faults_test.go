@@ -24,8 +24,8 @@ type fault func(ctx context.Context, m *simMember)
 func (in *injector) run(ctx context.Context) {
 	faults := []fault{
 		in.partition, in.partition, in.isolateAndCrash, in.isolateAndCrash, in.disturb, in.disturb,
-		in.resetConnections, in.slowDisk, in.stallDisk, in.crash, in.crash, in.crashAll, in.restart,
-		in.transfer, in.transferAndCrash, in.depose, in.snapshot,
+		in.resetConnections, in.slowDisk, in.stallDisk, in.stallDisk, in.crash, in.crash, in.crashAll,
+		in.restart, in.divergeLogs, in.transfer, in.transferAndCrash, in.depose, in.snapshot,
 	}
 	// A few messages are always late, so that some outlive every other fault.
 	background := &disturbance{drop: 1, delay: 1, repeat: 1, maxDelay: simMaxDelay}
@@ -117,6 +117,21 @@ func (in *injector) depose(ctx context.Context, m *simMember) {
 	in.trace.eventf("reconnecting %s", m.Member())
 }
 
+// divergeLogs has several leaders elected whose entries reach few members or none. Otherwise two
+// logs would rarely differ by more than one entry.
+func (in *injector) divergeLogs(ctx context.Context, _ *simMember) {
+	d := &disturbance{onlyAppends: true, drop: pick(in.rng, 70, 100, 100), maxDelay: simTimeout}
+	in.trace.eventf("forcing elections, and dropping %d%% of the entries", d.drop)
+	repair := in.fleet.network.disturb(d)
+	defer repair()
+	for range 2 + in.rng.IntN(5) {
+		if leader := in.fleet.leader(); leader != nil {
+			in.fleet.forceElection(leader)
+		}
+		in.pause(ctx, simTimeout/2)
+	}
+}
+
 // disturb makes the messages from m, those to m, or all messages unreliable.
 func (in *injector) disturb(ctx context.Context, m *simMember) {
 	id := m.parts.self.ID
@@ -141,13 +156,14 @@ func (in *injector) slowDisk(ctx context.Context, m *simMember) {
 	period := in.duration()
 	delay := pick(in.rng, simTimeout/10, simTimeout)
 	in.trace.eventf("writes of %s take up to %v, for %v", m.Member(), delay, period)
-	m.disk.slowDown(period, delay)
+	m.disk.slowDown("", period, delay)
 	sleep(ctx, period)
 }
 
 func (in *injector) stallDisk(ctx context.Context, m *simMember) {
-	in.trace.eventf("a write of %s stalls for up to %v", m.Member(), simMaxDelay)
-	m.disk.slowDown(simTimeout, simMaxDelay)
+	place := pick(in.rng, "", store.LogDir, store.SnapshotDir, store.MarkFile)
+	in.trace.eventf("writes of %s to %q stall for up to %v", m.Member(), place, simMaxDelay)
+	m.disk.slowDown(place, 2*simTimeout, simMaxDelay)
 	in.pause(ctx, simMaxDelay)
 }
 

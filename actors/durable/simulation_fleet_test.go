@@ -137,7 +137,7 @@ func (f *fleet) start(name string) {
 	var self member.Member
 	cluster := f.cluster(name)
 	if cluster != nil {
-		cluster.intercept = func(links node.Network) node.Network { return &simLinks{links, f.network, self} }
+		cluster.intercept = func(links node.Network) node.Network { return &simLinks{links, f.network, disk, self} }
 	}
 	o := Config{Member: name, Cluster: cluster, History: true, disk: disk.writeLog, snapshotBytes: f.snapshotBytes}
 	o.HistoryFileBytes = 16 << 10

@@ -20,7 +20,8 @@ import (
 
 // A disturbance makes Raft's messages and snapshots unreliable.
 type disturbance struct {
-	from, to uint64 // 0 for any member
+	from, to    uint64 // 0 for any member
+	onlyAppends bool   // it affects only messages with entries
 	// These are the percentages of messages that are lost, arrive late, or arrive again later.
 	drop, delay, repeat int
 	maxDelay            time.Duration
@@ -108,11 +109,11 @@ func (n *simNetwork) addCuts(senders, receivers []string, delta int) {
 }
 
 // decide returns the fate of a message. The risk multiplies the chance of each fault.
-func (n *simNetwork) decide(from, to uint64, risk int) fate {
+func (n *simNetwork) decide(from, to uint64, isAppend bool, risk int) fate {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, d := range n.disturbances {
-		if (d.from != 0 && d.from != from) || (d.to != 0 && d.to != to) {
+		if (d.from != 0 && d.from != from) || (d.to != 0 && d.to != to) || (d.onlyAppends && !isAppend) {
 			continue
 		}
 		late := 1 + randomDuration(n.rng, d.maxDelay)
@@ -144,12 +145,19 @@ func (n *simNetwork) deliverLate(to uint64, delay time.Duration, deliver func(*s
 type simLinks struct {
 	node.Network
 	network *simNetwork
+	disk    *simDisk
 	self    member.Member
+}
+
+// SetPeers rehearses a crash after a change of members, which the member must not forget.
+func (l *simLinks) SetPeers(peers []member.Member) {
+	l.disk.rehearseNext(1)
+	l.Network.SetPeers(peers)
 }
 
 func (l *simLinks) Send(m *raftpb.Message) {
 	l.network.audit.recordMessage(l.self, m)
-	fate := l.network.decide(l.self.ID, m.GetTo(), 1)
+	fate := l.network.decide(l.self.ID, m.GetTo(), m.GetType() == raftpb.MsgApp, 1)
 	if fate.late > 0 {
 		late := proto.CloneOf(m)
 		l.network.deliverLate(m.GetTo(), fate.late, func(addressee *simMember) {
@@ -162,23 +170,29 @@ func (l *simLinks) Send(m *raftpb.Message) {
 }
 
 func (l *simLinks) SendSnapshot(ctx context.Context, to member.Member, term uint64, file io.Reader) error {
-	const risk = 20 // snapshots are much rarer than messages
+	const (
+		risk          = 20 // snapshots are much rarer than messages
+		installWrites = 6  // the syncs that it takes to install one
+	)
 	l.network.audit.recordSnapshot(l.self, term)
 	data, err := io.ReadAll(file)
 	if err != nil {
 		return err
 	}
-	fate := l.network.decide(l.self.ID, to.ID, risk)
+	if l.network.rng.IntN(10) == 0 {
+		data[l.network.rng.IntN(len(data))] ^= 1 // the addressee must refuse it
+	}
+	fate := l.network.decide(l.self.ID, to.ID, false, risk)
 	if fate.late > 0 {
 		l.network.deliverLate(to.ID, fate.late, func(addressee *simMember) {
-			addressee.disk.expectSnapshot()
+			addressee.disk.rehearseNext(installWrites)
 			// The sender no longer waits for the result.
 			_ = addressee.parts.node.ReceiveSnapshot(l.network.ctx, l.self, term, bytes.NewReader(data))
 		})
 	}
 	if fate.onTime {
 		if addressee := l.network.find(to.ID); addressee != nil {
-			addressee.disk.expectSnapshot()
+			addressee.disk.rehearseNext(installWrites)
 		}
 		return l.Network.SendSnapshot(ctx, to, term, bytes.NewReader(data))
 	}
