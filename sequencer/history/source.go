@@ -62,6 +62,14 @@ func (p *position) hasPassed(c cursor) bool {
 	return c.command <= p.complete || c.command == p.complete+1 && c.lines <= p.lines
 }
 
+// isReachedBy reports whether a file that ends at c has everything before p.
+func (p *position) isReachedBy(c cursor) bool {
+	if c.command == p.complete+1 {
+		return c.lines >= p.lines
+	}
+	return c.command > p.complete || c.command == p.complete && p.lines == 0
+}
+
 // moveTo moves p past a line, which is at c.
 func (p *position) moveTo(l *line, c cursor) {
 	p.complete = c.command - 1
