@@ -157,6 +157,11 @@ func (l *simLinks) SetPeers(peers []member.Member) {
 
 func (l *simLinks) Send(m *raftpb.Message) {
 	l.network.audit.recordMessage(l.self, m)
+	// Raft splits large entries among messages, but those of the simulation are small.
+	if len(m.Entries) > 1 && l.network.rng.IntN(4) == 0 {
+		m = proto.CloneOf(m)
+		m.Entries = m.Entries[:1]
+	}
 	fate := l.network.decide(l.self.ID, m.GetTo(), m.GetType() == raftpb.MsgApp, 1)
 	if fate.late > 0 {
 		late := proto.CloneOf(m)
