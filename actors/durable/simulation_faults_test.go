@@ -125,9 +125,7 @@ func (in *injector) divergeLogs(ctx context.Context, _ *simMember) {
 	repair := in.fleet.network.disturb(d)
 	defer repair()
 	for range 2 + in.rng.IntN(5) {
-		if leader := in.fleet.leader(); leader != nil {
-			in.fleet.forceElection(leader)
-		}
+		in.fleet.forceElection(nil)
 		in.pause(ctx, simTimeout/2)
 	}
 }

@@ -246,19 +246,19 @@ func (f *fleet) leader() (leader *simMember) {
 	return leader
 }
 
-// forceElection makes another member start an election, as a late message from a failed transfer
-// would. Otherwise an election takes about as long as the old leader needs to step down. It returns
-// the candidate, or nil if there is none.
+// forceElection makes a follower other than old start an election, as a late message from a failed
+// transfer would. Otherwise an election takes about as long as the old leader needs to step down.
+// It returns the member that it has chosen, or nil if there is none.
 func (f *fleet) forceElection(old *simMember) *simMember {
 	candidates := slices.DeleteFunc(f.running(), func(m *simMember) bool { return m == old || !m.acceptsMessages() })
 	if len(candidates) == 0 {
 		return nil
 	}
 	candidate := pick(f.rng, candidates...)
-	if view := old.parts.node.View(); view.Leader.ID == old.parts.self.ID {
-		_ = candidate.parts.node.Receive(old.parts.self, &raftpb.Message{ // the message is valid
+	if view := candidate.parts.node.View(); view.Leader.ID != 0 && view.Leader.ID != candidate.parts.self.ID {
+		_ = candidate.parts.node.Receive(view.Leader, &raftpb.Message{ // the message is valid
 			Type: raftpb.MsgTimeoutNow.Enum(),
-			From: new(old.parts.self.ID),
+			From: new(view.Leader.ID),
 			To:   new(candidate.parts.self.ID),
 			Term: new(view.Term),
 		})
