@@ -199,9 +199,10 @@ func (h *heldLocks) lossExit(result guard.Result, closeErr error) error {
 		return cli.Exitf(cli.ExitLost, "stopped the command: %w", lost)
 	}
 	revoked := errors.Is(lost, client.ErrRevoked) || errors.Is(lost, client.ErrSessionNotFound)
+	endedFirst := errors.Is(lost, client.ErrClosed) || h.gaveUp || (h.intactAtEnd && !revoked)
 	if errors.Is(closeErr, client.ErrLeaseLost) {
 		lost = errors.Unwrap(closeErr)
-	} else if errors.Is(lost, client.ErrClosed) || h.gaveUp || (h.intactAtEnd && !revoked) {
+	} else if endedFirst && !result.Late {
 		// The job ended before the guard had to stop it, so it was protected to the end.
 		return nil
 	}

@@ -175,17 +175,18 @@ func (r *runFlags) runJob(
 	}
 	result, err = job.Run(ctx, signals)
 	started = err == nil && result.StartError == ""
+	overran := result.Lost || result.Late
 	if !started {
 		held.abandon()
-	} else if result.Lost {
+	} else if overran {
 		held.expire()
 	}
-	recordErr := held.record(started && result.Code == 0 && !result.Lost, result.Interrupted)
+	recordErr := held.record(started && result.Code == 0 && !overran, result.Interrupted)
 
 	// Close without releasing first, because only then does the service report a forced revocation.
 	closeErr := held.session.Close()
 	// After a loss, the error names the cause, and there is little left to release.
-	if closeErr != nil && !result.Lost && !errors.Is(closeErr, client.ErrLeaseLost) {
+	if closeErr != nil && !overran && !errors.Is(closeErr, client.ErrLeaseLost) {
 		cli.PrintLine(stderr,
 			fmt.Sprintf("lkactor: cannot release the locks; they expire within %v: %v", r.ttl, closeErr))
 	}

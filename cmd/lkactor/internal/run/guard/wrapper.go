@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"slices"
 	"strconv"
 	"syscall"
 	"time"
@@ -40,7 +41,11 @@ type Result struct {
 	Signal syscall.Signal
 	// Lost reports whether the guard stopped or skipped the job because the lease was expiring.
 	Lost bool
-	// Interrupted reports whether the wrapper has received SIGINT or SIGTERM while the job ran.
+	// Late reports whether the guard saw the end of the job only after the deadline, as when it was
+	// frozen. The job may then have outlived its lease.
+	Late bool
+	// Interrupted reports whether the wrapper or its process group was told to stop while the job
+	// ran.
 	Interrupted bool
 	// StartError is empty unless the job never started.
 	StartError string
@@ -153,7 +158,7 @@ func (j Job) supervise(guard *os.Process, conn *os.File, signals <-chan os.Signa
 				killOrphans(pid)
 				return Result{Code: 128 + int(syscall.SIGKILL), Lost: expiring}
 			}
-			result.Interrupted = received[syscall.SIGINT] || received[syscall.SIGTERM]
+			result.Interrupted = wasInterrupted(received, signals, witness)
 			if result.Code == 0 {
 				return result
 			}
@@ -168,6 +173,19 @@ func (j Job) supervise(guard *os.Process, conn *os.File, signals <-chan os.Signa
 			return result
 		}
 	}
+}
+
+// wasInterrupted reports whether a signal that asks a process to stop has arrived. The job may have
+// reacted to its own copy before the wrapper has read the signal from pending.
+func wasInterrupted(received map[syscall.Signal]bool, pending <-chan os.Signal, witness *witness) bool {
+	for len(pending) > 0 {
+		s := <-pending
+		received[s.(syscall.Signal)] = true
+	}
+	stopSignals := []syscall.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM}
+	return slices.ContainsFunc(stopSignals, func(s syscall.Signal) bool {
+		return received[s] || (witness.saw(s) && !signal.Ignored(s))
+	})
 }
 
 // killOrphans kills the job after its guard has died, and reaps the processes that the wrapper has
