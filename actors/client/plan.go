@@ -123,13 +123,13 @@ func (p *plan) awaitTurn(ctx context.Context, g *Group) error {
 
 // standBy waits until a job that has given way may queue again. It fails like a wait in the queue.
 func (p *plan) standBy(ctx context.Context, g *Group) error {
-	ctx, stop := withCancelOf(ctx, g.ctx)
+	waitCtx, stop := withCancelOf(ctx, g.ctx)
 	defer stop()
-	err := p.turn.StandBy(ctx)
+	err := p.turn.StandBy(waitCtx)
 	if err == nil {
 		return nil
 	}
-	if ctx.Err() != nil {
+	if ctx.Err() != nil && !errors.Is(context.Cause(ctx), ErrClosed) {
 		err = fmt.Errorf("%w: %w: %w", contextError(ctx), ErrLocked, skip.ErrGiveWay)
 	}
 	return p.acquireError(err)

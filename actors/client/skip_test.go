@@ -333,19 +333,25 @@ func TestLatestMakesProgressWhileJobsKeepArriving(t *testing.T) {
 }
 
 func TestJobThatStandsByEndsLikeWaiter(t *testing.T) {
-	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
 		blocker := acquire(t, open(t, c, "blocker"), "1-other")
-		pool := client.Lock("0-pool", client.Limit(3))
+		pool := client.Lock("0-pool", client.Limit(4))
 		holder := acquire(t, open(t, c, "holder"), "a")
 		impatient := inBackground(func() error {
 			return c.WithLocks(timeout(t, time.Minute), []client.Claim{pool, latest}, nil)
 		})
+		_, closing := newLink(t, transportOf(engine))
+		closed := inBackground(func() error { return closing.WithLocks(t.Context(), []client.Claim{pool, latest}, nil) })
 		patient := startJob(t.Context(), c, pool, latest)
 		newest := startJob(timeout(t, time.Hour), c, pool, client.Lock("1-other", client.Shared()), latest)
 		check(t, holder.Release(t.Context()))
 
 		wantError(t, <-impatient, context.DeadlineExceeded, client.ErrLocked)
 		wantLock(t, c, "a", "")
+		check(t, closing.Close())
+		err := <-closed
+		wantError(t, err, client.ErrClosed)
+		wantOtherError(t, err, client.ErrLocked)
 		wantMessage(t, errors.New(<-newest), "deadline exceeded")
 		wantEqual(t, "the last live job", <-patient, "ran")
 		check(t, blocker.Release(t.Context()))

@@ -243,8 +243,7 @@ func TestAlertsForHungCronJob(t *testing.T) {
 	sh.run("lkactor why", 0, `\n2 +.* reports/nightly `)
 
 	job.finish(0, "")
-	cron.run(cron.command, 0, "^$") // during the minimum hold
-	p.awaitResult("sum(lkactor_refusals_total) == 3")
+	cron.run(cron.command, 0, "^$") // skipped, because the job has succeeded
 	p.awaitAlerts()
 }
 

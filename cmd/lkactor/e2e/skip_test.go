@@ -55,11 +55,11 @@ func TestRunStandsByUntilWaitElapses(t *testing.T) {
 	sh, _ := newServer(t)
 	sh.holder("--lock b")
 	running := sh.holder("--lock c")
-	older := sh.waiter("older", "--semaphore a=2 --lock c --latest --wait 3s")
-	newer := sh.waiter("newer", "--semaphore a=2 --shared-lock b --lock c --latest")
+	older := sh.waiter("older", "--semaphore a=2 --lock c --latest --wait 20s")
+	sh.waiter("newer", "--semaphore a=2 --shared-lock b --lock c --latest")
 	running.finish(0, "")
-	older.exits(75, "within --wait|is locked")
-	newer.kill()
+	sh.await("lkactor locks | grep -c older", "^0\n")
+	older.exits(75, "within --wait")
 }
 
 func TestRunSucceedsIfLeaseExpiresWhileItRecords(t *testing.T) {
@@ -73,6 +73,21 @@ func TestRunSucceedsIfLeaseExpiresWhileItRecords(t *testing.T) {
 	server.signal(syscall.SIGCONT)
 	job.exits(0, "")
 	sh.run("lkactor once list a", 0, "^v\n$")
+}
+
+func TestJobThatOutlivesFrozenRunIsNotRecorded(t *testing.T) {
+	sh, _ := newServer(t)
+	job := sh.start(`lkactor run --lock a --once v --ttl 6s -- sh -c 'echo "job $$, guard $PPID."; cat'`)
+	pid := job.await(`job (\d+),`)
+	guard := job.await(`guard (\d+)\.`)
+	job.signal(syscall.SIGSTOP)
+	sh.run("kill -STOP "+guard+"; lkactor run --lock a -- true", 0, "")
+	job.stdin.Close()
+	sh.await("cat /proc/"+pid+"/stat", `\) Z `)
+	sh.run("kill -CONT "+guard, 0, "")
+	job.signal(syscall.SIGCONT)
+	job.exits(79, "may have overlapped with the next holder")
+	sh.run("lkactor once list a", 0, "^No values")
 }
 
 func TestGracefulShutdownIsNotRecorded(t *testing.T) {
@@ -224,4 +239,12 @@ func killAtStep(sh *shell, c *client.Client, address string, step int, arrives b
 	}
 	sh.run(retry+retry, 0, want)
 	return killed
+}
+
+// The session of a job that stands by is such a session.
+func TestRevokingIdleSessionSaysThatItsJobMayStart(t *testing.T) {
+	sh, address := newServer(t)
+	_, err := dial(t, client.Config{Endpoints: []string{address}}).NewSession(t.Context(), "idle")
+	check(t, err)
+	sh.run("lkactor revoke --session idle", 0, "its job may still start")
 }
