@@ -2,7 +2,6 @@ package durable
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -127,23 +126,6 @@ func (o *operator) finish(ctx context.Context) error {
 		o.fleet.restart(o.wanted[0])
 	}
 	return nil
-}
-
-// errLastVoterStuck ends a run without failing it. It is a documented limit of the product.
-var errLastVoterStuck = errors.New("going from two voters to one has left no leader")
-
-// isLastVoterStuck reports whether only the second to last voter knows that it has been removed.
-// It no longer campaigns, and it denies its vote to the last one, whose log is shorter.
-func (o *operator) isLastVoterStuck() bool {
-	last := o.fleet.named(o.wanted[0])
-	removed := o.fleet.named(o.leaving)
-	if len(o.wanted) > 1 || last == nil || removed == nil {
-		return false
-	}
-	knows := func(m *simMember) bool { return m.parts.node.Members().IsRemoved(removed.parts.self.ID) }
-	lastEnd, _ := last.store.LastIndex() // it is in memory
-	removedEnd, _ := removed.store.LastIndex()
-	return knows(removed) && !knows(last) && lastEnd < removedEnd
 }
 
 // isComplete reports whether the wanted members are running, and know each other as the voters.

@@ -2,7 +2,6 @@ package durable
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -53,9 +52,7 @@ func TestSimulation(t *testing.T) {
 				s := newSimulation(t, seed)
 				defer s.close()
 				s.run()
-				if err := s.trace.err(); errors.Is(err, errLastVoterStuck) {
-					t.Log(err)
-				} else if err != nil {
+				if err := s.trace.err(); err != nil {
 					t.Error(err)
 				}
 			})
@@ -217,9 +214,6 @@ func (s *simulation) awaitRecovery() bool {
 	ctx, cancel := context.WithTimeout(s.trace.ctx, simRecoveryTime)
 	defer cancel()
 	if err := s.operator.finish(ctx); err != nil {
-		if s.operator.isLastVoterStuck() {
-			s.trace.fail(errLastVoterStuck)
-		}
 		s.trace.failf("no recovery: %v\n%v", err, s.fleet)
 	}
 	return s.awaitEqualStates()
