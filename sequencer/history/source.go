@@ -39,6 +39,7 @@ func (s *Source) skip(hasBegun func(File) bool) {
 // at different commands, and a file may break off within one, so a position counts lines.
 type position struct {
 	complete uint64 // the last command of which all events have been read
+	events   int    // how many lines that command has before its mark, or 0 if that is unknown
 	lines    int    // how many lines of the next command have been read
 	revision uint64 // the latest one, or 0
 	time     []byte // of the latest line, in RFC 3339
@@ -67,15 +68,20 @@ func (p *position) isReachedBy(c cursor) bool {
 	if c.command == p.complete+1 {
 		return c.lines >= p.lines
 	}
-	return c.command > p.complete || c.command == p.complete && p.lines == 0
+	if c.command == p.complete {
+		return p.lines == 0 && c.lines >= p.events
+	}
+	return c.command > p.complete
 }
 
 // moveTo moves p past a line, which is at c.
 func (p *position) moveTo(l *line, c cursor) {
 	p.complete = c.command - 1
+	p.events = 0
 	p.lines = c.lines
 	if l.kind == pb.EventType_EVENT_TYPE_PROGRESS { // a mark is the last line of its command
 		p.complete = c.command
+		p.events = c.lines - 1
 		p.lines = 0
 	}
 	p.revision = max(p.revision, l.revision)

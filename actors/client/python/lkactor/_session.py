@@ -27,7 +27,7 @@ from ._log import log, logger
 from ._loop import check_can_call, in_background, start, wait_in_background
 from ._native import new_mutex
 from ._state import lock_state
-from ._tasks import NOBODY, Caller, cancel_on_loss, count_cancellations, current_caller
+from ._tasks import NOBODY, Caller, cancel_on_loss, current_caller
 from ._transport import Transport
 from ._turn import Turn, check_latest, check_locks, check_once_value
 from ._wire import QUEUED, Message, duration
@@ -289,8 +289,6 @@ class Session:
     @scope
     async def _recording(self, wait: Waiter, turn: Turn) -> AsyncIterator[None]:
         """Record the start of the enclosed work, and its success. Its own exception comes first."""
-        is_task = wait is wait_in_asyncio
-        cancellations = count_cancellations() if is_task else 0
         turn.work_started()
         try:
             yield
@@ -302,7 +300,7 @@ class Session:
                     log(logging.WARNING, "%s", failure)
             raise
         if self._has_threads():
-            turn.work_succeeded(interrupted=is_task and count_cancellations() > cancellations)
+            turn.work_succeeded()
         if self._may_wait(wait):
             await turn.wait_for_records(wait)
             failure = turn.failure()

@@ -120,11 +120,6 @@ def _cancellations(task: Any) -> int:
     return int(task.cancelling()) if hasattr(task, "cancelling") else _losses.get(task, 0)
 
 
-def count_cancellations() -> int:
-    """Like _cancellations, for the current asyncio task."""
-    return _cancellations(_current_task())
-
-
 @contextmanager
 def cancel_on_loss(leases: list[Lease]) -> Iterator[None]:
     """Cancel the current asyncio task when a lease is lost, and raise the loss from the block."""

@@ -105,7 +105,6 @@ class Turn:
         self._values: list[str] = []  # recorded by earlier jobs, oldest first
         self._token = 0
         self._gave_way = 0
-        self._interrupted = False
 
     def metadata(self) -> dict[str, str]:
         """Return what the job's session must tell other jobs."""
@@ -165,11 +164,8 @@ class Turn:
             consequence = "the work has run, but its start could not be recorded, so an older job may still run"
             self._record(LATEST, self._info_text(), consequence)
 
-    def work_succeeded(self, interrupted: bool) -> None:
-        """Work that was told to stop is not recorded, because it may be incomplete."""
-        if self._once and interrupted:
-            self._interrupted = True
-        elif self._once:
+    def work_succeeded(self) -> None:
+        if self._once:
             values = [*self._values, self._once][-MAX_ONCE_VALUES:]
             consequence = f"the work succeeded, but {self._once!r} could not be recorded, so it may be repeated"
             self._record(ONCE, "\n".join(values), consequence)
@@ -184,11 +180,6 @@ class Turn:
 
     def failure(self) -> errors.NotRecordedError | None:
         """Return the error of the last record that has not been written, if any."""
-        if self._interrupted:
-            return errors.NotRecordedError(
-                f"lock {self.lock!r}: the work succeeded, but {self._once!r} could not be recorded, so it may be "
-                "repeated: it had been told to stop, and may be incomplete"
-            )
         return next(filter(None, map(_Record.failure, reversed(self._records))), None)
 
     def refuse_release(self) -> NoReturn:

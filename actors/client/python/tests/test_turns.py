@@ -4,10 +4,8 @@ import asyncio
 import json
 import pickle
 import subprocess
-import sys
 import threading
 from collections import Counter
-from contextlib import suppress
 
 import pytest
 from harness import LONG_TTL, TIMEOUT, Job, background, eventually, token
@@ -72,21 +70,6 @@ def test_once_repeats_only_failures(server, client):
     assert (type(skipped), skipped.lock, skipped.value) == (lkactor.AlreadyDoneError, "a", "v")
     assert not client.get_lock("a").locked
     assert client.read("a", "lkactor.probe") is None
-
-
-def test_work_that_swallows_its_cancellation_is_not_recorded(client):
-    async def job():
-        async with client.lock("a", once="v"):
-            asyncio.current_task().cancel()
-            with suppress(asyncio.CancelledError):
-                await asyncio.sleep(HOUR)
-
-    if sys.version_info >= (3, 11):
-        pytest.raises(lkactor.NotRecordedError, asyncio.run, job()).match("told to stop")
-        assert outcome(client, once="v") == "ran"
-    else:  # asyncio does not count cancellations
-        asyncio.run(job())
-        assert client.read("a", "lkactor.once") == "v"
 
 
 def test_once_keeps_the_last_thousand_values(client):
