@@ -92,10 +92,20 @@ func TestJobThatOutlivesFrozenRunIsNotRecorded(t *testing.T) {
 
 func TestGracefulShutdownIsNotRecorded(t *testing.T) {
 	sh, _ := newServer(t)
-	job := sh.start(`lkactor run --lock a --once v -- sh -c 'trap "exit 0" TERM; echo started; sleep 1000 & wait'`)
-	job.await("started")
-	job.signal(syscall.SIGTERM)
-	job.exits(130, "may be repeated: it had been told to stop")
+	const script = `trap "exit 0" HUP TERM; echo started; sleep 1000 & wait`
+	const run = "env --default-signal setsid lkactor run --lock a --once v -- sh -c '" + script + "'"
+	for _, signal := range []syscall.Signal{syscall.SIGHUP, syscall.SIGTERM} {
+		for _, toGroup := range []bool{false, true} {
+			job := sh.start(run)
+			job.await("started")
+			target := job.cmd.Process.Pid
+			if toGroup {
+				target = -target
+			}
+			check(t, syscall.Kill(target, signal))
+			job.exits(130, "may be repeated: it had been told to stop")
+		}
+	}
 	sh.run("lkactor run --lock a --once v -- echo ran", 0, "^ran")
 }
 
@@ -241,7 +251,7 @@ func killAtStep(sh *shell, c *client.Client, address string, step int, arrives b
 	return killed
 }
 
-// The session of a job that stands by is such a session.
+// A job that stands by has an idle session.
 func TestRevokingIdleSessionSaysThatItsJobMayStart(t *testing.T) {
 	sh, address := newServer(t)
 	_, err := dial(t, client.Config{Endpoints: []string{address}}).NewSession(t.Context(), "idle")

@@ -208,7 +208,7 @@ func revokeSession(ctx context.Context, c *client.Client, out *cli.Reporter, idO
 
 	text := fmt.Sprintf("Revoked session %s.", cli.HolderLabel(info))
 	if sessions[0].LeaseCount == 0 && sessions[0].WaitingFor == "" {
-		text += " It held and awaited no lock, so its job may still start."
+		text += " It was not holding or waiting for a lock, so its job may still start."
 	}
 	if force {
 		text = fmt.Sprintf("Ended session %s. %s", cli.HolderLabel(info), forceWarning)

@@ -152,7 +152,7 @@ func (g *guard) wait(updates <-chan update) {
 		hasChildren := g.reap()
 		alive := g.job.poll(hasChildren)
 		if !alive {
-			g.result.Late = Now() >= g.deadline
+			g.result.EndedAt = Now()
 			return
 		}
 		g.enforce()

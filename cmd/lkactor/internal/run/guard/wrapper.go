@@ -41,7 +41,9 @@ type Result struct {
 	Signal syscall.Signal
 	// Lost reports whether the guard stopped or skipped the job because the lease was expiring.
 	Lost bool
-	// Late reports whether the guard saw the end of the job only after the deadline, as when it was
+	// EndedAt is when the guard saw that the job had ended, on the clock of [Now], or zero.
+	EndedAt time.Duration
+	// Late reports whether that was after the deadline, as when the guard and the wrapper were
 	// frozen. The job may then have outlived its lease.
 	Late bool
 	// Interrupted reports whether the wrapper or its process group was told to stop while the job
@@ -158,6 +160,7 @@ func (j Job) supervise(guard *os.Process, conn *os.File, signals <-chan os.Signa
 				killOrphans(pid)
 				return Result{Code: 128 + int(syscall.SIGKILL), Lost: expiring}
 			}
+			result.Late = result.EndedAt >= deadline // the guard may have missed extensions
 			result.Interrupted = wasInterrupted(received, signals, witness)
 			if result.Code == 0 {
 				return result
