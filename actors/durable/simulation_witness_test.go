@@ -29,8 +29,8 @@ type witness struct {
 	trace    *trace
 	entries  map[uint64][]byte // by index
 	attempts []*attempt        // by the value of attemptField
-	// lag is the least by which the engine's clock is known to be behind the time since start. An
-	// outage adds to the true difference, and nothing may reduce it (E5).
+	// lag is a lower bound on how far the engine's clock is behind the time since start. An outage
+	// adds to the true difference, and nothing may reduce it (E5).
 	lag time.Duration
 }
 
