@@ -93,7 +93,7 @@ func TestJobThatOutlivesFrozenRunIsNotRecorded(t *testing.T) {
 func TestGracefulShutdownIsNotRecorded(t *testing.T) {
 	sh, _ := newServer(t)
 	const script = `trap "exit 0" HUP TERM; echo started; sleep 1000 & wait`
-	const run = "env --default-signal setsid lkactor run --lock a --once v -- sh -c '" + script + "'"
+	const run = "setsid lkactor run --lock a --once v -- sh -c '" + script + "'"
 	for _, signal := range []syscall.Signal{syscall.SIGHUP, syscall.SIGTERM} {
 		for _, toGroup := range []bool{false, true} {
 			job := sh.start(run)
