@@ -129,9 +129,9 @@ func BenchmarkFailover(b *testing.B) {
 				c.leader().acquire(uuid.NewString())
 				b.StopTimer()
 				c.isolate(old, false)
-				index := c.leader().applied()
+				index := c.leader().parts.node.Progress().Applied
 				eventually(b, "the old leader to catch up", func() bool {
-					return old.applied() >= index
+					return old.parts.node.Progress().Applied >= index
 				})
 				b.StartTimer()
 			}

@@ -270,7 +270,12 @@ func (m *testMember) isReady() bool { return m.Ready() == nil }
 func (m *testMember) term() uint64 { return m.parts.node.View().Term }
 
 // applied returns the index of the last entry that the member has applied.
-func (m *testMember) applied() uint64 { return m.parts.node.Progress().Applied }
+// applied returns the member's applied index once the bubble is idle. A response can arrive before
+// the node has published the index of its entry.
+func (m *testMember) applied() uint64 {
+	synctest.Wait()
+	return m.parts.node.Progress().Applied
+}
 
 // snapshot waits until the member has a snapshot of its current state.
 func (m *testMember) snapshot(ctx context.Context) error { return m.parts.node.TakeSnapshot(ctx) }

@@ -77,7 +77,6 @@ func TestLastAppliedEntrySurvivesRestart(t *testing.T) {
 		b := c.members["b"]
 		c.stopAll()
 		restarted := c.start("b")
-		synctest.Wait()
 		equal(t, "applied index without a leader", restarted.applied(), b.applied())
 	})
 }

@@ -21,7 +21,6 @@ func TestStatusShowsMemberThatHearsNoLeader(t *testing.T) {
 
 		filter.drop(behind)
 		leader.acquire("L")
-		synctest.Wait() // the response can overtake the applied index
 		lag := leader.applied() - behind.applied()
 		equal(t, "the member lags", lag > 0, true)
 		equal(t, "lag in its own status", behind.statusOf(behind).Lag, lag)

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -311,10 +312,11 @@ func (n *Node) TransferLeader(ctx context.Context, view *View, to uint64) error 
 // TakeSnapshot makes the loop write a snapshot, and waits until there is one with all entries that
 // have been applied. It is for tests and benchmarks: the loop takes snapshots by itself.
 func (n *Node) TakeSnapshot(ctx context.Context) error {
-	wanted := n.Progress().Applied
+	var wanted uint64
 	for {
 		exists := make(chan bool, 1)
 		err := n.post(ctx, func(l *loop) error {
+			wanted = cmp.Or(wanted, l.applied.Index) // Progress can lag behind a response
 			l.snapshots.wanted = max(l.snapshots.wanted, wanted)
 			exists <- l.config.Store.Newest().Index >= wanted
 			return nil
