@@ -169,8 +169,8 @@ func tryStart(t testing.TB, dir string, o Config, config actors.Config) (*testMe
 	return startEngine(t, j, config)
 }
 
-// startEngine starts an engine on an open journal. It closes the journal if that fails.
-func startEngine(t testing.TB, j *Journal, config actors.Config) (*testMember, error) {
+// newSystem returns a silent actor system that is shut down when the test ends.
+func newSystem(t testing.TB) *actor.ActorSystem {
 	quiet := func(*actor.ActorSystem) *slog.Logger { return slog.New(slog.DiscardHandler) }
 	system := actor.NewActorSystem(
 		actor.WithLoggerFactory(quiet),
@@ -180,9 +180,13 @@ func startEngine(t testing.TB, j *Journal, config actors.Config) (*testMember, e
 		system.Shutdown()
 		time.Sleep(time.Millisecond) // the dead-letter throttle's goroutine must not outlive a bubble
 	})
+	return system
+}
 
+// startEngine starts an engine on an open journal. It closes the journal if that fails.
+func startEngine(t testing.TB, j *Journal, config actors.Config) (*testMember, error) {
 	config.Journal = j
-	engine, err := actors.Start(system, config)
+	engine, err := actors.Start(newSystem(t), config)
 	if err != nil {
 		return nil, errors.Join(err, j.Close())
 	}
