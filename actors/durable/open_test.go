@@ -274,3 +274,10 @@ func TestSingleServerLeadsAtOnce(t *testing.T) {
 		}
 	})
 }
+
+// An unset variable must not start a new lock service in the working directory.
+func TestEmptyDirectoryNameIsRefused(t *testing.T) {
+	t.Chdir(t.TempDir())
+	_, err := Open("", Config{})
+	wantError(t, err, "the name of the data directory is empty")
+}

@@ -61,6 +61,9 @@ func Open(dir string, o Options) (_ *Store, _ *Contents, err error) {
 	if o.Disk == nil {
 		o.Disk = func(write func() error) error { return write() }
 	}
+	if dir == "" {
+		return nil, nil, errors.New(`the name of the data directory is empty; use "." for the working directory`)
+	}
 	dir, err = absolute(dir) // the working directory may change
 	if err != nil {
 		return nil, nil, err
