@@ -384,3 +384,13 @@ func TestMemberBecomesAVoterOnlyOnceItHasCaughtUp(t *testing.T) {
 		equal(t, "members", a.memberList(), "a b c d?")
 	})
 }
+
+func TestStoppedMemberSaysSo(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := start(t, tempDir(t), Config{})
+		m.acquire("L")
+		m.stop()
+		wantError(t, m.TransferLeader(t.Context(), ""), "has stopped")
+	})
+}

@@ -26,7 +26,7 @@ func (j backend) Start(replica *sequencer.Replica) error {
 	defer j.mu.Unlock()
 	contents := j.contents
 	if contents == nil {
-		return errors.New("durable: this journal is closed, or another engine has used it; open the directory again")
+		return errors.New("durable: this journal is closed, or was given to an engine before; open the directory again")
 	}
 	j.contents = nil
 	p, err := newParts(j.config, j.store, contents, replica)

@@ -52,7 +52,7 @@ func TestJournalServesOneEngine(t *testing.T) {
 	must(t, err)
 	must(t, m.engine.Stop(t.Context()))
 	_, err = startEngine(t, j, actors.Config{})
-	wantError(t, err, "another engine has used it")
+	wantError(t, err, "was given to an engine before")
 
 	j, err = Open(m.dir, Config{})
 	must(t, err)

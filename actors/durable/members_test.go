@@ -84,7 +84,8 @@ func TestGrowFromSingleServer(t *testing.T) {
 		c.start("a")
 		c.converge()
 		must(t, leader.RemoveMember(ctx, "a"))
-		wantError(t, leader.RemoveMember(ctx, "a"), "no such member")
+		must(t, leader.RemoveMember(ctx, "a")) // it is idempotent
+		wantError(t, leader.RemoveMember(ctx, "z"), "no such member")
 		wantError(t, leader.RemoveMember(ctx, leader.Member()), "TransferLeader")
 		equal(t, "members", leader.memberList(), "b c")
 	})
@@ -418,7 +419,7 @@ func TestAdminCallsWorkOnFollowers(t *testing.T) {
 		equal(t, "members", b.memberList(), "a b c d")
 		must(t, b.RemoveMember(t.Context(), "c"))
 		equal(t, "members", b.memberList(), "a b d")
-		wantError(t, b.RemoveMember(t.Context(), "c"), "no such member")
+		wantError(t, b.RemoveMember(t.Context(), "z"), "no such member")
 		must(t, b.TransferLeader(t.Context(), "a"))
 		must(t, b.TransferLeader(t.Context(), "d"))
 		equal(t, "leader", b.Leader(), "d")

@@ -29,6 +29,7 @@ func TestRemovedNameCannotBeAddedAgain(t *testing.T) {
 		c := newCluster(t, Config{})
 		a := c.lead("a")
 		must(t, a.RemoveMember(t.Context(), "c"))
+		wantError(t, a.AddMember(t.Context(), "c", address("z")), "cannot be used again") // nothing runs there
 		refused := c.restartEmpty("c")
 		wantError(t, a.AddMember(t.Context(), "c", address("c")), "cannot be used again", "new name")
 		wantError(t, a.ReplaceMember(t.Context(), "c", address("c")), "cannot be used again", "new name")

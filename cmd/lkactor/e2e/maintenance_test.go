@@ -139,9 +139,11 @@ func TestShrinkingToOneVoterWarns(t *testing.T) {
 	c.startMembers("lkactor", memberNames...)
 	c.awaitHealthy()
 	// An election can interrupt admin commands, which do not retry by themselves.
-	c.await("lkactor cluster transfer-leader a; lkactor cluster remove c", `\nb +\S+ +follower.*\n$|no such member`)
+	c.await("lkactor cluster transfer-leader a; lkactor cluster remove c", `\nb +\S+ +follower.*\n$`)
 	c.running["c"].stop()
-	c.await("lkactor cluster remove b", `^lkactor: warning: "b" is one of only two voters`)
+	const warning = `^lkactor: warning: "b" is one of only two voters`
+	c.await("lkactor cluster replace b localhost:1", warning)
+	c.await("lkactor cluster remove b", warning+`.*\nlkactor: after that, take the list`)
 }
 
 func TestCommandsWithFrozenMember(t *testing.T) {

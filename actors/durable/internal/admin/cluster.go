@@ -25,6 +25,9 @@ func (c *cluster) view() (*node.View, error) {
 	if err := c.checkJoined(); err != nil {
 		return nil, err
 	}
+	if c.Node.Stopped() {
+		return nil, pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "member %q has stopped", c.Self.Name)
+	}
 	view := c.Node.View()
 	if view.Leader.ID == 0 {
 		return nil, pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "member %q has no leader", c.Self.Name)

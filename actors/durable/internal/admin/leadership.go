@@ -116,9 +116,9 @@ func checkNotRemoved(t *member.Table, m member.Member) error {
 	return nil
 }
 
-// remove removes the members with a name.
+// remove removes the members with a name, unless an earlier call has done that.
 func (l *leadership) remove(ctx context.Context, name string) error {
-	if len(l.Node.Members().Named(name)) == 0 {
+	if t := l.Node.Members(); len(t.Named(name)) == 0 && !t.IsRemovedName(name) {
 		return errors.New("no such member")
 	}
 	err := l.change(ctx, func(t *member.Table) (*member.Change, error) { return l.nextRemoval(ctx, t, name, 0) })
@@ -192,6 +192,10 @@ func (l *leadership) invite(ctx context.Context, name, address string) (m member
 		return m, err
 	}
 	m = member.Member{Name: name, Address: address}
+	// Refuse a removed name before the probe, so that nobody starts the server only to learn that.
+	if err := checkNotRemoved(l.Node.Members(), m); err != nil {
+		return m, err
+	}
 	report, err := join.Probe(ctx, l.Dialer, m)
 	if err != nil {
 		return m, err

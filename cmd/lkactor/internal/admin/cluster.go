@@ -48,12 +48,15 @@ func NewCluster() *cobra.Command {
 		clusterAction("remove NAME", "remove c",
 			"Remove a follower, and retire its name for good", cli.ExactArgs(1, "one name"),
 			func(ctx context.Context, admin cli.AdminConn, args []string) (clusterResponse, error) {
-				warnOfLastVoter(ctx, cmd.ErrOrStderr(), admin, args[0])
+				if warnOfLastVoter(ctx, cmd.ErrOrStderr(), admin, args[0]) {
+					cli.PrintLine(cmd.ErrOrStderr(), lastMemberAdvice)
+				}
 				return admin.RemoveMember(ctx, &pb.RemoveMemberRequest{Name: args[0]})
 			}),
 		clusterAction("replace NAME HOST:PORT", "replace c locks-4:7421",
 			"Replace a lost member by a new server", cli.ExactArgs(2, "NAME and HOST:PORT"),
 			func(ctx context.Context, admin cli.AdminConn, args []string) (clusterResponse, error) {
+				warnOfLastVoter(ctx, cmd.ErrOrStderr(), admin, args[0])
 				return admin.ReplaceMember(ctx, &pb.ReplaceMemberRequest{Name: args[0], Address: args[1]})
 			}),
 		clusterAction("transfer-leader [NAME]", "transfer-leader b",
@@ -127,12 +130,16 @@ func clusterAction(use, example, short string, args cobra.PositionalArgs,
 	})
 }
 
-// warnOfLastVoter prints a warning if removing the named member would leave one voter. If the
-// leader changes meanwhile, the removed member may be the only one to learn of its removal.
-func warnOfLastVoter(ctx context.Context, stderr io.Writer, admin cli.AdminConn, name string) {
+const lastMemberAdvice = "lkactor: after that, take the list (--cluster or LKACTOR_CLUSTER) out of the last member's " +
+	"settings, or it will wait for the removed members at its next start"
+
+// warnOfLastVoter prints a warning if removing the named member would leave one voter, and reports
+// whether it did. If the leader changes meanwhile, the removed member may be the only one to learn
+// of its removal. A replacement also removes the old member before it promotes the new one.
+func warnOfLastVoter(ctx context.Context, stderr io.Writer, admin cli.AdminConn, name string) bool {
 	resp, err := admin.GetClusterStatus(ctx, new(pb.GetClusterStatusRequest))
 	if err != nil {
-		return // the change may still succeed, and otherwise reports the cause itself
+		return false // the change may still succeed, and otherwise reports the cause itself
 	}
 	var voters []string
 	for _, m := range resp.GetCluster().GetMembers() {
@@ -141,11 +148,12 @@ func warnOfLastVoter(ctx context.Context, stderr io.Writer, admin cli.AdminConn,
 		}
 	}
 	if len(voters) != 2 || !slices.Contains(voters, name) {
-		return
+		return false
 	}
 	cli.PrintLine(stderr, fmt.Sprintf("lkactor: warning: %q is one of only two voters; if the leader changes "+
 		"during its removal, the other may need its vote, so keep it running on its data directory until "+
 		"'lkactor cluster status' shows that the change is complete and that there is a leader", name))
+	return true
 }
 
 // checkLeader returns an error unless the cluster has a leader that can serve requests. Checking

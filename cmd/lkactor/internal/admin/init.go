@@ -2,6 +2,7 @@ package admin
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -83,12 +84,30 @@ only files: 'lkactor cluster add' and 'remove' change the running cluster.`,
 				return cli.Exitf(cli.ExitUsage, "--members: %w", err)
 			}
 		}
+		returning := s.returningNames(previous)
 		if err := s.write(); err != nil {
 			return &cli.CodeError{Code: cli.ExitConfig, Err: err}
+		}
+		for _, name := range returning {
+			cli.PrintLine(cmd.ErrOrStderr(), fmt.Sprintf("lkactor: warning: %q was in an earlier list; if "+
+				"'lkactor cluster remove' has removed it, the cluster refuses that name, so go back with "+
+				"--members %s, and then choose another", name, shellQuote(formatMembers(previous))))
 		}
 		return out.Print(s.fields(), "%s", s.stepsAfterUpdate(previous))
 	}
 	return cmd
+}
+
+// returningNames returns the members that are not in previous, but have a folder from an earlier
+// list.
+func (s *setup) returningNames(previous []member) (names []string) {
+	for _, m := range s.members {
+		_, err := os.Stat(filepath.Join(s.dir, m.name, memberEnvFile))
+		if err == nil && !hasName(previous, m.name) {
+			names = append(names, m.name)
+		}
+	}
+	return names
 }
 
 // fields returns the result for --json.
@@ -147,9 +166,6 @@ func (s *setup) stepsAfterUpdate(previous []member) string {
 		lines = append(lines, "The list has changed, so copy "+memberEnvFile+" too, and a new member's whole folder.")
 	}
 
-	hasName := func(members []member, name string) bool {
-		return slices.ContainsFunc(members, func(m member) bool { return m.name == name })
-	}
 	var changes []string
 	for _, m := range s.members {
 		if slices.Contains(previous, m) {

@@ -43,6 +43,10 @@ func (m member) collidesWith(other member) bool {
 	return sameMachine && samePort
 }
 
+func hasName(members []member, name string) bool {
+	return slices.ContainsFunc(members, func(m member) bool { return m.name == name })
+}
+
 // formatMembers returns the list in the form that --members and --cluster accept.
 func formatMembers(members []member) string {
 	var entries []string
