@@ -132,14 +132,14 @@ func TestRulesDoNotDependOnTheirReaders(t *testing.T) {
 	}
 }
 
-func TestEngineLinksNoJournalOrGRPC(t *testing.T) {
-	out, err := exec.Command("go", "list", "-deps", ".").Output()
+func TestEngineAndServerLinkNoJournalOrGRPC(t *testing.T) {
+	out, err := exec.Command("go", "list", "-deps", ".", "./server").Output()
 	if err != nil || !strings.Contains(string(out), module+"sequencer\n") {
 		t.Fatalf("go list: %v: %.200s", err, out)
 	}
 	for _, name := range []string{"go.etcd.io", "google.golang.org/grpc"} {
 		if strings.Contains(string(out), name) {
-			t.Errorf("package actors links %s", name)
+			t.Errorf("package actors or server links %s", name)
 		}
 	}
 }

@@ -17,6 +17,8 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/durable"
+	"github.com/leasekeeper/lkactor/actors/internal/opaque"
+	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -30,14 +32,23 @@ func openJournal(t *testing.T) *durable.Journal {
 	return journal
 }
 
-// startUnready starts a server that is not ready until another engine starts config.Journal.
-func startUnready(t *testing.T, config Config) *harness {
-	return startWith(t, newPipeListener(), config, actors.Config{})
+// unready returns a journal that forwards requests to leader, and leaves everything else to
+// journal without starting it. It is not ready until another engine does that.
+func unready(journal *durable.Journal, leader fakeLeader) actors.Journal {
+	return opaque.New[sequencer.Journal](struct {
+		fakeLeader
+		member
+	}{leader, opaque.Open(journal).(member)})
+}
+
+// startUnready starts a server on an unready journal, which must get no request for a lock.
+func startUnready(t *testing.T, journal *durable.Journal) *harness {
+	return startMember(t, newPipeListener(), Config{}, unready(journal, nil))
 }
 
 func TestClusterActionsOnASingleServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := startOn(t, newPipeListener(), Config{Journal: openJournal(t)})
+		h := startMember(t, newPipeListener(), Config{}, openJournal(t))
 		h.call("AdminService/GetClusterStatus", `{}`).ok("cluster.leader=a", "cluster.members.0.name=a")
 		h.call("AdminService/TransferLeader", `{"name": "a"}`).ok("cluster.leader=a")
 		for _, c := range []struct{ method, body, missing string }{
@@ -64,9 +75,9 @@ func TestClusterActionsOnASingleServer(t *testing.T) {
 
 func TestStatusWaitsForAnElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		config := Config{Journal: openJournal(t)}
-		startOn(t, newPipeListener(), config).stop() // the journal has no leader from now on
-		h := startUnready(t, config)
+		journal := openJournal(t)
+		startMember(t, newPipeListener(), Config{}, journal).stop() // the journal has no leader from now on
+		h := startUnready(t, journal)
 		began := time.Now()
 		h.call("AdminService/GetClusterStatus", `{}`).fails("unavailable", "OUTCOME_UNKNOWN")
 		if waited := time.Since(began); waited != leaderWait {
@@ -90,7 +101,7 @@ func TestInterruptedClusterActionHasAnUnknownOutcome(t *testing.T) {
 
 func TestClusterActionMayOutlastTheWriteTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := startUnready(t, Config{Journal: openJournal(t)})
+		h := startUnready(t, openJournal(t))
 		mux := http.NewServeMux()
 		endless := func(ctx context.Context, _ *pb.AddMemberRequest) (*pb.AddMemberResponse, error) {
 			<-ctx.Done()
@@ -116,7 +127,9 @@ func TestAuditLog(t *testing.T) {
 	const revoke = `{"lock": "team/L", "token": 1}`
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
-		h, leader := startFollower(t, Config{Journal: openJournal(t), Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		config := Config{Authenticate: byRole, Logger: slog.New(slog.NewTextHandler(&log, nil))}
+		leader := make(fakeLeader, maxBatchRequests)
+		h := startMember(t, newPipeListener(), config, unready(openJournal(t), leader))
 		// Without a leader, the server makes several attempts at each unary call.
 		leader.failAll(t, failure(pb.Reason_REASON_NOT_LOGGED))
 		for _, c := range []struct {
@@ -150,12 +163,10 @@ func TestBackupStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var key atomic.Value
 		key.Store("admin")
-		h := startOn(t, newPipeListener(), Config{
-			Journal: openJournal(t),
-			Authenticate: func(*http.Request) (*access.User, error) {
-				return byRole(&http.Request{Header: http.Header{"Authorization": {key.Load().(string)}}})
-			},
-		})
+		authenticate := func(*http.Request) (*access.User, error) {
+			return byRole(&http.Request{Header: http.Header{"Authorization": {key.Load().(string)}}})
+		}
+		h := startMember(t, newPipeListener(), Config{Authenticate: authenticate}, openJournal(t))
 		h.hold("L")
 		for i := range 5 { // random values, so that the backup has several chunks
 			value := make([]byte, 40<<10)

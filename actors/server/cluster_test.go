@@ -43,8 +43,7 @@ func startClusterWith(t *testing.T, config Config) (a, b, c *harness) {
 		journal, err := durable.Open(t.TempDir(), durable.Config{Member: name, Cluster: cluster})
 		check(t, err)
 		t.Cleanup(func() { _ = journal.Close() })
-		config.Journal = journal
-		members[name] = start(t, config).as("admin")
+		members[name] = startMember(t, listen(t), config, journal).as("admin")
 	}
 	for _, member := range members {
 		member.transferLeader("a")
@@ -111,7 +110,7 @@ func startJoiner(t *testing.T, name string) string {
 	journal, err := durable.Open(t.TempDir(), durable.Config{Member: name, Cluster: cluster})
 	check(t, err)
 	t.Cleanup(func() { _ = journal.Close() })
-	start(t, Config{Journal: journal})
+	startMember(t, listen(t), Config{}, journal)
 	return address
 }
 
@@ -153,7 +152,7 @@ func TestBackupThroughAFollower(t *testing.T) {
 	t.Cleanup(func() { _ = journal.Close() })
 	const read = `{"lock": "L", "key": "3"}`
 	want := a.retry("Read", read).ok().get("value")
-	start(t, Config{Journal: journal}).retry("Read", read).ok("value=" + want)
+	startMember(t, listen(t), Config{}, journal).retry("Read", read).ok("value=" + want)
 }
 
 func TestForwardedAdminRequestsAreAuditedOnce(t *testing.T) {
@@ -262,7 +261,7 @@ func TestRevocationIsAuditedOnce(t *testing.T) {
 	t.Cleanup(func() { _ = journal.Close() })
 	audits := &messageCounter{text: "RevokeRequest"}
 	logger := slog.New(slog.NewTextHandler(audits, nil))
-	h := start(t, Config{Journal: journal, Logger: logger})
+	h := startMember(t, listen(t), Config{Logger: logger}, journal)
 	h.call("AdminService/Revoke", `{"lock": "L", "token": 1}`).fails("unavailable", "NOT_LOGGED")
 	if n := audits.count.Load(); n != 1 {
 		t.Errorf("the revocation was logged %d times", n)

@@ -50,6 +50,7 @@ type harness struct {
 // A countingJournal counts the proposals of its member.
 type countingJournal struct {
 	sequencer.Journal
+	member
 	appends *atomic.Int64
 }
 
@@ -88,14 +89,15 @@ func start(t testing.TB, config Config) *harness { return startOn(t, listen(t), 
 
 func startOn(t testing.TB, l net.Listener, config Config) *harness {
 	t.Helper()
-	var engineConfig actors.Config
-	commits := new(atomic.Int64)
-	if config.Journal != nil {
-		counting := countingJournal{opaque.Open(config.Journal), commits}
-		engineConfig.Journal = opaque.New[sequencer.Journal](counting)
-	}
-	h := startWith(t, l, config, engineConfig)
-	h.commits = commits
+	return startWith(t, l, config, actors.Config{})
+}
+
+// startMember is like startOn, but gives the engine a journal.
+func startMember(t testing.TB, l net.Listener, config Config, journal actors.Journal) *harness {
+	t.Helper()
+	counting := countingJournal{opaque.Open(journal), opaque.Open(journal).(member), new(atomic.Int64)}
+	h := startWith(t, l, config, actors.Config{Journal: opaque.New[sequencer.Journal](counting)})
+	h.commits = counting.appends
 	return h
 }
 
@@ -108,7 +110,7 @@ func (h *harness) serve(l net.Listener) error {
 	return h.server.Serve(l)
 }
 
-// startWith is like startOn, but does not pass config.Journal to the engine.
+// startWith is like startOn, but also configures the engine.
 func startWith(t testing.TB, l net.Listener, config Config, engineConfig actors.Config) *harness {
 	t.Helper()
 	quiet := slog.New(slog.DiscardHandler)

@@ -14,7 +14,7 @@ func (s *Server) readHistory(ctx context.Context, req *pb.ReadHistoryRequest, se
 	if err := checkHistoryRequest(req, x.User); err != nil {
 		return err
 	}
-	if s.config.Journal == nil {
+	if s.member == nil {
 		return errNoJournal()
 	}
 	end, rejection := x.startHistoryCall()

@@ -20,9 +20,8 @@ func startWithHistory(t *testing.T, config Config) (*harness, *pipeListener) {
 	journal, err := durable.Open(t.TempDir(), durable.Config{Member: "a", History: true})
 	check(t, err)
 	t.Cleanup(func() { _ = journal.Close() })
-	config.Journal = journal
 	l := newPipeListener()
-	return startOn(t, l, config), l
+	return startMember(t, l, config, journal), l
 }
 
 // fillHistory records enough for several responses.

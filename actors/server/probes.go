@@ -42,10 +42,10 @@ func (s *Server) ready() error {
 		return errStopping()
 	default:
 	}
-	if s.config.Journal == nil {
+	if s.member == nil {
 		return nil
 	}
-	return s.config.Journal.Ready()
+	return s.member.Ready()
 }
 
 // healthChecker reports readiness through the gRPC health protocol.

@@ -34,7 +34,7 @@ func TestWaitingCallsWakeWhenTheMemberIsReady(t *testing.T) {
 	for _, earlier := range []time.Duration{0, leaderWait - unreadyRetryDelay/2} {
 		synctest.Test(t, func(t *testing.T) {
 			journal := openJournal(t)
-			h := startUnready(t, Config{Journal: journal})
+			h := startUnready(t, journal)
 			go h.server.retryNotLogged(t.Context(), journal.Ready)
 			time.Sleep(earlier)
 
@@ -49,7 +49,7 @@ func TestWaitingCallsWakeWhenTheMemberIsReady(t *testing.T) {
 				})
 			}
 			time.Sleep(unreadyRetryDelay*7/4 + time.Millisecond)
-			startOn(t, newPipeListener(), Config{Journal: journal})
+			startMember(t, newPipeListener(), Config{}, journal)
 			began := time.Now()
 			calls.Wait()
 			if waited := time.Since(began); waited > 10*time.Millisecond {

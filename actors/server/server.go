@@ -9,6 +9,7 @@ package server
 import (
 	"cmp"
 	"context"
+	"io"
 	"log"
 	"log/slog"
 	"net"
@@ -19,7 +20,6 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/leasekeeper/lkactor/actors"
-	"github.com/leasekeeper/lkactor/actors/durable"
 	"github.com/leasekeeper/lkactor/actors/internal/opaque"
 	"github.com/leasekeeper/lkactor/actors/internal/throttle"
 	"github.com/leasekeeper/lkactor/sequencer"
@@ -71,8 +71,7 @@ const (
 	RoleAdmin Role = access.RoleAdmin
 )
 
-// Config configures a Server. The zero value serves an in-memory engine without authentication,
-// to loopback clients only.
+// Config configures a Server. The zero value serves only loopback clients, without authentication.
 type Config struct {
 	// Authenticate identifies the user of a request. Clients send their API key in the header
 	// "Authorization: Bearer KEY". If Authenticate returns an error or a nil user, the request is
@@ -83,9 +82,6 @@ type Config struct {
 	// Package authfile has an implementation. The server keeps a small record for every user name
 	// that it has seen.
 	Authenticate func(*http.Request) (*User, error)
-	// Journal is the engine's journal, if it has one. It enables backups and cluster actions, and
-	// decides readiness.
-	Journal *durable.Journal
 	// Logger receives admin actions and, at a limited rate, failed logins and connection errors.
 	// The default discards them.
 	Logger *slog.Logger
@@ -96,7 +92,7 @@ type Config struct {
 // A Server serves one engine. Its methods are safe for concurrent use.
 type Server struct {
 	engine *sequencer.Handle
-	member member // nil without Config.Journal
+	member member // nil for an in-memory engine
 	config Config
 	http   *http.Server
 
@@ -109,24 +105,30 @@ type Server struct {
 	stop     context.CancelFunc
 }
 
-// A member is what the server needs from a journal, beyond the methods of [durable.Journal].
+// A member is the journal of a durable engine. Package durable documents the methods.
 type member interface {
+	Ready() error
+	Status(context.Context) (*pb.ClusterStatus, error)
+	Backup(context.Context, io.Writer) error
+	AddMember(ctx context.Context, name, address string) error
+	ReplaceMember(ctx context.Context, name, address string) error
+	RemoveMember(ctx context.Context, name string) error
+	TransferLeader(ctx context.Context, name string) error
 	Member() string
 	Leader() string
 	ReadHistory(context.Context, *pb.ReadHistoryRequest, *access.User, func(*pb.ReadHistoryResponse) error) error
 }
 
-// New returns a server for engine. The caller remains responsible for stopping the engine. New
-// panics if engine is nil.
+// New returns a server for engine. If the engine has a journal, the server also offers backups and
+// cluster actions, and the journal decides its readiness. The caller remains responsible for
+// stopping the engine. New panics if engine is nil.
 func New(engine *actors.Engine, config Config) *Server {
 	if engine == nil {
 		panic("server: nil engine")
 	}
 	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
 	s := &Server{engine: opaque.Open(engine), config: config}
-	if config.Journal != nil {
-		s.member = opaque.Open(config.Journal).(member)
-	}
+	s.member, _ = s.engine.Journal().(member)
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.conns = newConns()
 	s.warnings = throttle.Logger(config.Logger, warningBurst, warningInterval)

@@ -18,7 +18,6 @@ import (
 	"connectrpc.com/grpcreflect"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/server/internal/memory"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
@@ -192,7 +191,7 @@ func TestProbes(t *testing.T) {
 
 // A member that is not ready must not be restarted for that.
 func TestUnreadyMemberIsAlive(t *testing.T) {
-	h := startWith(t, listen(t), Config{Journal: openJournal(t)}, actors.Config{})
+	h := startMember(t, listen(t), Config{}, unready(openJournal(t), nil))
 	if alive, ready := h.getStatus("/healthz"), h.getStatus("/readyz"); alive != 200 || ready != 503 {
 		t.Errorf("/healthz returned %d and /readyz %d, want 200 and 503", alive, ready)
 	}

@@ -67,7 +67,7 @@ func runObserved(address string) error {
 	if err != nil {
 		return err
 	}
-	go server.New(n.engine, server.Config{Journal: n.journal}).Serve(listener)
+	go server.New(n.engine, server.Config{}).Serve(listener)
 	go readLines(func(line string) {
 		if line == "lead" {
 			n.takeLead()

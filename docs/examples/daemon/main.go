@@ -70,7 +70,7 @@ func run(ctx context.Context, system *actor.ActorSystem, dir string) (err error)
 		return err
 	}
 	defer func() { err = errors.Join(err, engine.Stop(context.Background())) }()
-	srv := server.New(engine, server.Config{Journal: journal, Metrics: promhttp.Handler()})
+	srv := server.New(engine, server.Config{Metrics: promhttp.Handler()})
 	defer srv.Close()
 	go func() {
 		if err := srv.Serve(listener); !errors.Is(err, http.ErrServerClosed) {

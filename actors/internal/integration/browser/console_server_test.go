@@ -47,12 +47,12 @@ func startServer(t *testing.T, journal actors.Journal, config server.Config) *co
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	s := &consoleServer{
-		t:       t,
-		engine:  engine,
-		server:  server.New(engine, config),
-		journal: config.Journal,
-		url:     "http://" + l.Addr().String() + "/",
+		t:      t,
+		engine: engine,
+		server: server.New(engine, config),
+		url:    "http://" + l.Addr().String() + "/",
 	}
+	s.journal, _ = journal.(*durable.Journal)
 	go s.server.Serve(l)
 	t.Cleanup(func() {
 		s.stop()
@@ -134,7 +134,7 @@ func startCluster(t *testing.T) (members []*consoleServer) {
 		cluster := &durable.Cluster{Members: addresses, Timeout: 2 * time.Second}
 		journal, err := durable.Open(t.TempDir(), durable.Config{Member: fmt.Sprint("locks-", i+1), Cluster: cluster})
 		must(t, err)
-		members = append(members, startServer(t, journal, server.Config{Journal: journal}))
+		members = append(members, startServer(t, journal, server.Config{}))
 	}
 
 	start := time.Now()
@@ -157,7 +157,7 @@ func startGrowingCluster(t *testing.T) *consoleServer {
 	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir()}
 	single, err := durable.Open(dirs[0], durable.Config{Member: "locks-1"})
 	must(t, err)
-	startServer(t, single, server.Config{Journal: single}).stop()
+	startServer(t, single, server.Config{}).stop()
 
 	var servers []*consoleServer
 	addresses, reserved := reservePorts()
@@ -166,7 +166,7 @@ func startGrowingCluster(t *testing.T) *consoleServer {
 		cluster := &durable.Cluster{Members: addresses, Timeout: 2 * time.Second}
 		journal, err := durable.Open(dirs[i], durable.Config{Member: fmt.Sprint("locks-", i+1), Cluster: cluster})
 		must(t, err)
-		servers = append(servers, startServer(t, journal, server.Config{Journal: journal}))
+		servers = append(servers, startServer(t, journal, server.Config{}))
 	}
 	return servers[0]
 }

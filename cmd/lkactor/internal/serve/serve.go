@@ -159,7 +159,6 @@ func (s *serveFlags) run(ctx context.Context, stdout io.Writer, log *serverLog) 
 			}
 		}()
 		engineConfig.Journal = journal
-		serverConfig.Journal = journal
 		storage = s.journal.dir
 	}
 
