@@ -273,7 +273,6 @@ func (m *testMember) isReady() bool { return m.Ready() == nil }
 
 func (m *testMember) term() uint64 { return m.parts.node.View().Term }
 
-// applied returns the index of the last entry that the member has applied.
 // applied returns the member's applied index once the bubble is idle. A response can arrive before
 // the node has published the index of its entry.
 func (m *testMember) applied() uint64 {

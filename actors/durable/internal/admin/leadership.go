@@ -192,7 +192,7 @@ func (l *leadership) invite(ctx context.Context, name, address string) (m member
 		return m, err
 	}
 	m = member.Member{Name: name, Address: address}
-	// Refuse a removed name before the probe, so that nobody starts the server only to learn that.
+	// Refuse a removed name before the probe, so that the operator need not start the server first.
 	if err := checkNotRemoved(l.Node.Members(), m); err != nil {
 		return m, err
 	}

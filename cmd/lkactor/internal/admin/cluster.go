@@ -130,8 +130,8 @@ func clusterAction(use, example, short string, args cobra.PositionalArgs,
 	})
 }
 
-const lastMemberAdvice = "lkactor: after that, take the list (--cluster or LKACTOR_CLUSTER) out of the last member's " +
-	"settings, or it will wait for the removed members at its next start"
+const lastMemberAdvice = "lkactor: after that, remove all --cluster* flags and LKACTOR_CLUSTER* variables from the " +
+	"last member's settings, or it will wait for the removed members at its next start"
 
 // warnOfLastVoter prints a warning if removing the named member would leave one voter, and reports
 // whether it did. If the leader changes meanwhile, the removed member may be the only one to learn

@@ -83,31 +83,30 @@ only files: 'lkactor cluster add' and 'remove' change the running cluster.`,
 			if err := checkOverlap(previous, s.members); err != nil {
 				return cli.Exitf(cli.ExitUsage, "--members: %w", err)
 			}
+			if err := s.checkNoReturn(previous); err != nil {
+				return cli.Exitf(cli.ExitUsage, "--members: %w", err)
+			}
 		}
-		returning := s.returningNames(previous)
 		if err := s.write(); err != nil {
 			return &cli.CodeError{Code: cli.ExitConfig, Err: err}
-		}
-		for _, name := range returning {
-			cli.PrintLine(cmd.ErrOrStderr(), fmt.Sprintf("lkactor: warning: %q was in an earlier list; if "+
-				"'lkactor cluster remove' has removed it, the cluster refuses that name, so go back with "+
-				"--members %s, and then choose another", name, shellQuote(formatMembers(previous))))
 		}
 		return out.Print(s.fields(), "%s", s.stepsAfterUpdate(previous))
 	}
 	return cmd
 }
 
-// returningNames returns the members that are not in previous, but have a folder from an earlier
-// list.
-func (s *setup) returningNames(previous []member) (names []string) {
+// checkNoReturn returns an error if a member that is not in previous has settings from an earlier
+// list. The operator would otherwise restart servers before the cluster refuses the name.
+func (s *setup) checkNoReturn(previous []member) error {
 	for _, m := range s.members {
-		_, err := os.Stat(filepath.Join(s.dir, m.name, memberEnvFile))
+		envPath := filepath.Join(s.dir, m.name, memberEnvFile)
+		_, err := os.Stat(envPath)
 		if err == nil && !hasName(previous, m.name) {
-			names = append(names, m.name)
+			return fmt.Errorf("%q was in an earlier list, and a cluster refuses a name that it has removed; choose "+
+				"another name, or if this cluster has not removed it, move %s aside and try again", m.name, envPath)
 		}
 	}
-	return names
+	return nil
 }
 
 // fields returns the result for --json.
