@@ -26,6 +26,14 @@ func TestOverloadedServerRefusesNewSessions(t *testing.T) {
 			}
 		})
 	}
+	// Stand in for the requests of a fleet. This test's own can take over a second each, and the
+	// meter forgets its samples after such a gap.
+	hogs.Go(func() {
+		for busy.Err() == nil {
+			h.server.engine.Overloaded()
+			time.Sleep(10 * time.Millisecond)
+		}
+	})
 
 	var refusal reply
 	eventually(t, "a refusal", func() bool {
