@@ -240,6 +240,10 @@ func (last *LastAcquire) update(e *lease.Event) {
 	case e.Type == lease.EventDeadlock:
 		last.Status = Deadlock
 		last.Cycle = e.Detail.Deadlock.Through
+	case e.Type == lease.EventWithdrawn && e.Cause == lease.CauseReplaced:
+		last.Status = Replaced
+	case e.Type == lease.EventWithdrawn && e.Cause == lease.CauseDone:
+		last.Status = Done
 	case e.Type == lease.EventWithdrawn && last.Status == Queued:
 		last.Status = Canceled
 	case e.Type == lease.EventLeaseEnded && last.Status == Granted && e.Lock == last.Lock:

@@ -139,4 +139,6 @@ const (
 	Deadlock
 	Canceled
 	Ended
+	Replaced
+	Done
 )

@@ -134,7 +134,7 @@ func (g *Graph) apply(l *lockNode, e *lease.Event) error {
 		if isHolder || c.waitsFor != nil {
 			return fmt.Errorf("client %q already holds the lock or is waiting", e.Client.Name)
 		}
-		c.enqueue(l, &e.Options)
+		return g.enqueue(c, l, e)
 	case lease.EventGranted:
 		if isHolder || c.waitsFor == l {
 			return fmt.Errorf("client %q already holds or awaits the lock", e.Client.Name)
@@ -186,7 +186,7 @@ func (g *Graph) findVictims(req *FindVictims) ([]*lease.ClientInfo, error) {
 		return nil, err
 	}
 	if r.holds == 0 {
-		return nil, nil // r holds nothing and is last in its queue, so no edge leads to it
+		return nil, nil // r holds nothing, and where edges to waiters count, it is last in its queue
 	}
 	g.searchFrom(r, r.waitsFor)
 	if !r.reachesRequester() {
@@ -258,11 +258,21 @@ func (g *Graph) removeHolder(l *lockNode, c *clientNode) {
 	g.summary.Holders--
 }
 
-func (c *clientNode) enqueue(l *lockNode, o *lease.Options) {
+// enqueue adds c at the end of the queue of l, or in the place of its predecessor (N13).
+func (g *Graph) enqueue(c *clientNode, l *lockNode, e *lease.Event) error {
+	c.mode = e.Mode
+	c.limit = limitOf(&e.Options)
+	if e.Detail == nil || e.Detail.Predecessor == nil {
+		l.queue.push(c)
+	} else {
+		predecessor, err := g.waiter(e.Detail.Predecessor)
+		if err != nil || predecessor.waitsFor != l {
+			return fmt.Errorf("client %q is not queued", e.Detail.Predecessor.Name)
+		}
+		l.queue.displace(predecessor, c)
+	}
 	c.waitsFor = l
-	c.mode = o.Mode
-	c.limit = limitOf(o)
-	l.queue.push(c)
+	return nil
 }
 
 func (c *clientNode) dequeue() {

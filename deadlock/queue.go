@@ -31,7 +31,7 @@ type queue struct {
 	len         int
 
 	// limits is a segment tree. Its second half has the leaves, which are the waiters' limits in
-	// the order of their arrival, with gaps where waiters have left. Any other element i is the
+	// queue order, with gaps where waiters have left. Any other element i is the
 	// minimum of elements 2i and 2i+1.
 	limits   []uint32
 	nextLeaf int // the index in limits for the next waiter
@@ -50,6 +50,26 @@ func (q *queue) push(c *clientNode) {
 	}
 	q.last = c
 	q.len++
+}
+
+// displace adds c at the position of old, and moves old to the end until it is withdrawn.
+func (q *queue) displace(old, c *clientNode) {
+	c.leaf = old.leaf
+	q.setLeaf(c.leaf, c.limit)
+	c.ahead = old.ahead
+	c.behind = old.behind
+	if c.ahead != nil {
+		c.ahead.behind = c
+	} else {
+		q.first = c
+	}
+	if c.behind != nil {
+		c.behind.ahead = c
+	} else {
+		q.last = c
+	}
+	old.behind = nil
+	q.push(old)
 }
 
 func (q *queue) remove(c *clientNode) {

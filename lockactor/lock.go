@@ -7,6 +7,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/lockactor/cell"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/lockactor/record"
 	"github.com/leasekeeper/lkactor/lockactor/slicemap"
 )
 
@@ -23,6 +24,7 @@ type Lock struct {
 	deadlines deadlineHeap                           // the holders, ordered by deadline
 	minHold   *lease.Entry                           // the ended lease that blocks the lock (N10)
 	slots     slotSet                                // the semaphore slots in use (N11)
+	skips     skipIndex                              // the queued requests with a version or value
 
 	store cell.Cell
 }
@@ -84,6 +86,11 @@ func (l *Lock) execute(command any, r *Response) error {
 		r.OK = l.store.Write(c.Key, c.Value, c.Token)
 	case *Delete:
 		r.OK = l.store.Delete(c.Key, c.Token)
+	case *MarkDone:
+		if err := record.CheckValue(c.Value); err != nil {
+			return fmt.Errorf("lockactor: MarkDone.Value %w", err)
+		}
+		r.OK = l.markDone(c, r)
 	case *RaiseFloor:
 		if c.Floor > lease.MaxTokenFloor {
 			return fmt.Errorf("lockactor: RaiseFloor.Floor must be at most 2^61, got %d", c.Floor)
@@ -122,11 +129,12 @@ func (l *Lock) acquire(c *Acquire, r *Response) error {
 		return fmt.Errorf("lockactor: client %q already holds or awaits lock %q", c.Client.Name, l.name)
 	}
 	o := &c.Options
-	if o.TTL < 0 || o.MinHold < 0 {
-		return errors.New("lockactor: Options.TTL and Options.MinHold must not be negative")
+	if err := checkOptions(o); err != nil {
+		return fmt.Errorf("lockactor: %w", err)
 	}
-	if o.MinHold != 0 && o.Mode == lease.Shared {
-		return errors.New("lockactor: Options.MinHold requires exclusive mode")
+	request := lease.Entry{Lock: l.name, Client: c.Client, Options: *o, Since: c.Now, Deadline: lease.Never}
+	if l.turnAway(&request, r) {
+		return nil
 	}
 
 	// Even a compatible request must not overtake a queued one (Q1).
@@ -137,20 +145,32 @@ func (l *Lock) acquire(c *Acquire, r *Response) error {
 		return nil
 	}
 
-	n := l.newNode(lease.Entry{
-		Lock:     l.name,
-		Client:   c.Client,
-		Options:  *o,
-		Since:    c.Now,
-		Deadline: lease.Never,
-	})
+	n := l.newNode(request)
 	if !mustWait {
 		l.grant(n, c.Now, r)
 		return nil
 	}
-	l.queue.push(n)
+	if version := l.skips.version(); version != 0 && version < n.Latest {
+		l.replace(n, c.Now, r)
+		return nil
+	}
+	l.enqueue(n)
 	queued := r.emit(lease.EventQueued, 0, c.Now, &n.Entry)
 	queued.Position = l.queue.len
+	return nil
+}
+
+// checkOptions returns an error if the options contradict the rules (N5, N13, N14).
+func checkOptions(o *lease.Options) error {
+	needsExclusive := o.MinHold != 0 || o.Latest != 0 || o.Once != ""
+	switch {
+	case o.TTL < 0 || o.MinHold < 0 || o.Latest < 0:
+		return errors.New("options TTL, MinHold and Latest must not be negative")
+	case needsExclusive && o.Mode == lease.Shared:
+		return errors.New("options MinHold, Latest and Once require exclusive mode")
+	case o.Latest != 0 && (o.NoWait || o.MaxQueue != 0):
+		return errors.New("option Latest excludes NoWait and MaxQueue")
+	}
 	return nil
 }
 
@@ -173,7 +193,7 @@ func (l *Lock) advance(now lease.Instant, r *Response) {
 	wasHeld := l.holders.len > 0
 	for l.queue.len > 0 && l.compatible(&l.queue.first.Options) {
 		n := l.queue.first
-		l.queue.remove(n)
+		l.dequeue(n)
 		waited := now.Sub(n.Since) // before grant overwrites Since
 		granted := l.grant(n, now, r)
 		granted.FromQueue = true
@@ -192,6 +212,9 @@ func (l *Lock) grant(n *node, now lease.Instant, r *Response) *lease.Event {
 	}
 	if n.Limit != 0 {
 		n.Slot = l.slots.lowestFree()
+	}
+	if n.Latest != 0 {
+		l.recordVersion(n.Latest)
 	}
 	l.addHolder(n)
 	return r.emit(lease.EventGranted, 0, now, &n.Entry)
@@ -240,10 +263,16 @@ func (l *Lock) release(c *Release, r *Response) bool {
 		l.endLease(n, c.Cause, c.SkipMinHold, c.Now, r)
 		return true
 	}
-	withdrawn := r.emit(lease.EventWithdrawn, c.Cause, c.Now, &n.Entry)
-	withdrawn.Waited = c.Now.Sub(n.Since)
-	l.remove(n)
+	l.withdraw(n, c.Cause, c.Now, r)
 	return true
+}
+
+// withdraw removes a queued request. It does not advance the queue.
+func (l *Lock) withdraw(n *node, cause lease.Cause, now lease.Instant, r *Response) *lease.Event {
+	withdrawn := r.emit(lease.EventWithdrawn, cause, now, &n.Entry)
+	withdrawn.Waited = now.Sub(n.Since)
+	l.remove(n)
+	return withdrawn
 }
 
 // hasMinHoldOf reports whether the client's lease with the given token has left a minimum hold.

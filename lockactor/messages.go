@@ -23,6 +23,9 @@ type Unload struct{}
 
 // Acquire is the command that grants or queues a request (Q1). It fails if Options.NoWait or
 // Options.MaxQueue prevents queueing. It is invalid if Client already holds or awaits the lock.
+//
+// A request that is done or outdated is queued and withdrawn at once. One that replaces others is
+// queued before they are withdrawn (N13, N14).
 type Acquire struct {
 	Now     lease.Instant
 	Client  *lease.ClientInfo
@@ -90,6 +93,14 @@ type Delete struct {
 	Token lease.Token
 }
 
+// MarkDone is the command that records Value, withdraws the requests for it, and then advances the
+// queue (N14). It fails if Token is stale, unless Value is already recorded.
+type MarkDone struct {
+	Now   lease.Instant
+	Value string
+	Token lease.Token
+}
+
 // RaiseFloor is the command that raises the counter and the highest accepted token to at least
 // Floor (E4). It is invalid if Floor exceeds [lease.MaxTokenFloor].
 type RaiseFloor struct {
@@ -144,6 +155,8 @@ type Description struct {
 	Holders []lease.Entry // in token order
 	Waiters []lease.Entry // oldest first
 	MinHold *lease.Entry  // the ended lease that blocks the lock until its Deadline, or nil (N10)
+
+	QueuedVersion int64 // of all queued requests that have one, or 0 (N13)
 
 	Request  *lease.Entry // of Describe.Waiter
 	Position int          // of Describe.Waiter; 1 is next in line

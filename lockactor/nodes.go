@@ -12,9 +12,10 @@ import (
 // A node is a lease or request in one of a lock's lists.
 type node struct {
 	lease.Entry
-	prev, next *node
-	number     int32 // see list.position; differences are correct even if it wraps
-	heapIndex  int32 // in Lock.deadlines
+	prev, next               *node
+	prevVersion, nextVersion *node // see skipIndex
+	number                   int64 // increases along the list; see list.position
+	heapIndex                int32 // in Lock.deadlines
 }
 
 // newNode returns the node for a client's new lease or request. The caller must add it to the
@@ -28,6 +29,16 @@ func (l *Lock) newNode(entry lease.Entry) *node {
 	n.Entry = entry
 	l.byClient.Add(entry.Client, n)
 	return n
+}
+
+func (l *Lock) enqueue(n *node) {
+	l.queue.push(n)
+	l.skips.add(n)
+}
+
+func (l *Lock) dequeue(n *node) {
+	l.queue.remove(n)
+	l.skips.remove(n)
 }
 
 func (l *Lock) addHolder(n *node) {
@@ -47,7 +58,7 @@ func (l *Lock) remove(n *node) {
 			l.slots.remove(n.Slot)
 		}
 	} else {
-		l.queue.remove(n)
+		l.dequeue(n)
 	}
 	l.byClient.Delete(n.Client)
 	*n = node{}
@@ -86,6 +97,24 @@ func (l *list) push(n *node) {
 	}
 	l.last = n
 	l.len++
+}
+
+// displace adds n at the position of old, and moves old to the end, where its removal leaves no gap.
+func (l *list) displace(old, n *node) {
+	n.prev = old.prev
+	n.next = old.next
+	n.number = old.number
+	if n.prev != nil {
+		n.prev.next = n
+	} else {
+		l.first = n
+	}
+	if n.next != nil {
+		n.next.prev = n
+	} else {
+		l.last = n
+	}
+	l.push(old)
 }
 
 func (l *list) remove(n *node) {

@@ -33,9 +33,10 @@ func (l *Lock) summary() Summary {
 
 func (l *Lock) describe(q *Describe) (*Description, error) {
 	d := &Description{
-		Holders: l.holders.appendTo(nil, q.MaxHolders),
-		Waiters: l.queue.appendTo(nil, q.MaxWaiters),
-		MinHold: clone(l.minHold),
+		Holders:       l.holders.appendTo(nil, q.MaxHolders),
+		Waiters:       l.queue.appendTo(nil, q.MaxWaiters),
+		MinHold:       clone(l.minHold),
+		QueuedVersion: l.skips.version(),
 	}
 	if q.Waiter == nil {
 		return d, nil
@@ -128,8 +129,14 @@ func (l *Lock) loadEntries(s *State) error {
 			return errors.New("each lease or request must have a client of its own")
 		}
 		e.Lock = s.Name
+		if err := checkOptions(&e.Options); err != nil {
+			return err
+		}
 		if !e.Granted() {
-			l.queue.push(l.newNode(e))
+			if version := l.skips.version(); version != 0 && e.Latest != 0 && e.Latest != version {
+				return fmt.Errorf("versions %d and %d are both queued", version, e.Latest)
+			}
+			l.enqueue(l.newNode(e))
 			continue
 		}
 		if e.Token <= previousToken || e.Token > s.LastToken {

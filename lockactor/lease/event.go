@@ -31,6 +31,8 @@ const (
 	CauseDeadlockVictim                  // D5, N8
 	CauseSessionExpired                  // N3
 	CauseSessionClosed                   // N3
+	CauseReplaced                        // N13
+	CauseDone                            // N14
 )
 
 var causeNames = [...]string{
@@ -41,6 +43,8 @@ var causeNames = [...]string{
 	CauseDeadlockVictim: "deadlock victim",
 	CauseSessionExpired: "session expired",
 	CauseSessionClosed:  "session closed",
+	CauseReplaced:       "replaced",
+	CauseDone:           "done",
 }
 
 // String returns a short description such as "session expired".
@@ -51,7 +55,7 @@ type Event struct {
 	Type      EventType
 	Cause     Cause
 	FromQueue bool    // for EventGranted: the request had been queued
-	Position  int32   // for EventQueued
+	Position  int32   // for EventQueued, unless it has a Cause: such a request is withdrawn at once
 	At        Instant // when the change took effect, which may be before it was noticed (T3)
 
 	// Entry is the lease or request after the change. An event about a client sets only Client
@@ -74,8 +78,17 @@ type EventDetail struct {
 	Key      string    // for EventWriteRejected
 	Accepted Token     // for EventWriteRejected: the highest token that the store has accepted
 
+	Predecessor *ClientInfo // for EventQueued: the waiter whose position the request takes (N13)
+	Successor   *Successor  // for EventWithdrawn with CauseReplaced
+
 	// These are set if a session's lease has expired. Any request that extends the session counts
 	// as a keepalive.
 	SessionTTL    Duration
 	LastKeepAlive Instant
+}
+
+// A Successor is the higher version that has replaced a request (N13).
+type Successor struct {
+	Latest int64
+	Client *ClientInfo // nil if the version is only recorded
 }

@@ -48,6 +48,8 @@ type Options struct {
 	Limit    uint32   // the size of the semaphore (N11)
 	TTL      Duration // counted from the grant
 	MinHold  Duration // counted from the grant (N10)
+	Latest   int64    // the version of the work (N13)
+	Once     string   // the value for which the work should succeed once (N14)
 }
 
 // An Entry is a client's queued request for a lock, or the lease that the request becomes when it
@@ -59,7 +61,7 @@ type Entry struct {
 	Options
 
 	Token    Token   // zero while the request is queued
-	Since    Instant // when the lease was granted or the request was queued
+	Since    Instant // when the lease was granted or the wait began; a replacement inherits it (N13)
 	Deadline Instant // the lease's own deadline, or Never if only its session has one (N4)
 	Slot     uint32  // meaningful if Limit is set (N11)
 	Revoked  bool    // the deadline can no longer be extended (N9)

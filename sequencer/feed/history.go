@@ -106,11 +106,7 @@ func addDeadlock(e *pb.Event, d *lease.Deadlock) {
 	e.ClosedBy = &pb.Event{Lock: d.Lock, Session: wire.Session(d.Requester)}
 	e.CycleSize = uint32(d.Count)
 	for _, c := range d.Members {
-		s := &pb.SessionInfo{Id: c.ID, Name: c.Name, User: c.User, Age: int64(c.Age)}
-		if host, ok := c.Metadata[pb.MetadataHost]; ok {
-			s.Metadata = map[string]string{pb.MetadataHost: host}
-		}
-		e.Deadlocked = append(e.Deadlocked, s)
+		e.Deadlocked = append(e.Deadlocked, wire.BriefSession(c))
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/lockactor"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/lockactor/record"
 	"github.com/leasekeeper/lkactor/sequencer/internal/wire"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/request"
@@ -115,6 +116,8 @@ func (m *Machine) applyRequest(req *pb.Request, newSessionID string) *pb.Respons
 		return m.renew(op.Renew)
 	case *pb.Request_Release:
 		return m.release(op.Release)
+	case *pb.Request_MarkDone:
+		return m.markDone(op.MarkDone)
 	case *pb.Request_Write:
 		return m.write(op.Write)
 	case *pb.Request_Delete:
@@ -148,7 +151,18 @@ func (m *Machine) delete(req *pb.DeleteRequest) *pb.Response {
 	return &pb.Response{Result: &pb.Response_Delete{Delete: &pb.DeleteResponse{}}}
 }
 
-// changeStore forwards a write or delete to the named lock, and returns the lock if the store
+func (m *Machine) markDone(req *pb.MarkDoneRequest) *pb.Response {
+	token := lease.Token(req.Token)
+	command := &lockactor.MarkDone{Now: m.now, Value: req.Once, Token: token}
+	l, err := m.changeStore(req.Lock, record.OnceKey, token, command)
+	if err != nil {
+		return err.Response()
+	}
+	m.live.chargeStore(l, l.recordPayer(m.live.user))
+	return &pb.Response{Result: &pb.Response_MarkDone{MarkDone: &pb.MarkDoneResponse{}}}
+}
+
+// changeStore forwards a fenced command to the named lock, and returns the lock if the store
 // accepts it (N12).
 func (m *Machine) changeStore(lock, key string, token lease.Token, command any) (*lockRecord, *pb.Error) {
 	l := m.peekLock(lock)

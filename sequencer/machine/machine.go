@@ -194,7 +194,12 @@ func (m *Machine) addClient(key string, info *lease.ClientInfo) *clientRecord {
 func (m *Machine) lockChanged(l *lockRecord, events []lease.Event) {
 	m.updateGraph(l, events)
 	for i := range events {
-		m.emit(&events[i])
+		e := &events[i]
+		m.emit(e)
+		if e.Type == lease.EventGranted && e.Latest != 0 {
+			// The grant may be the result of another user's command, or of none.
+			m.live.chargeStore(l, l.recordPayer(e.Client.User))
+		}
 	}
 	if m.live != nil {
 		m.live.locks.update(l, m.now)
@@ -236,7 +241,7 @@ func concernsClient(t lease.EventType) bool {
 func (m *Machine) trackWait(e *lease.Event) {
 	switch {
 	case e.Type == lease.EventQueued:
-		m.queuedSince.set(e.Client.Index, e.At)
+		m.queuedSince.set(e.Client.Index, e.Since)
 	case e.Type == lease.EventWithdrawn, e.FromQueue:
 		m.queuedSince.set(e.Client.Index, lease.Never)
 	}

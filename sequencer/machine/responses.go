@@ -4,6 +4,7 @@ import (
 	"github.com/leasekeeper/lkactor/clientactor"
 	"github.com/leasekeeper/lkactor/lockactor"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/lockactor/record"
 	"github.com/leasekeeper/lkactor/sequencer/internal/wire"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -27,9 +28,13 @@ func (m *Machine) AcquireStatus(req *pb.AcquireRequest, at lease.Instant) *pb.Re
 	resp := &pb.AcquireResponse{Status: pb.AcquireStatus(last.Status)}
 	switch {
 	case req.Seq != last.Seq:
-		resp.Status = pb.AcquireStatus_ACQUIRE_STATUS_CANCELED // replaced while it was parked (A2)
+		resp.Status = pb.AcquireStatus_ACQUIRE_STATUS_CANCELED // a higher seq has arrived (A2)
 	case last.Status == clientactor.Granted:
 		return granted(v, m.leaseOf(c, last.Lock))
+	case last.Status == clientactor.Replaced:
+		d := m.describeLock(m.peekLock(last.Lock), lockactor.Describe{})
+		resp.RecordedLatest = record.ParseVersion(m.storedValue(last.Lock, record.LatestKey))
+		resp.Latest = max(resp.RecordedLatest, d.QueuedVersion)
 	case last.Status == clientactor.Deadlock:
 		resp.Cycle = wire.Cycle(last.Cycle)
 	case last.Status == clientactor.Queued || last.Status == clientactor.Locked:

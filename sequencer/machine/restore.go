@@ -276,5 +276,7 @@ func optionsFromProto(o *pb.AcquireOptions) lease.Options {
 		Limit:    o.GetLimit(),
 		TTL:      lease.Duration(o.GetTtl()),
 		MinHold:  lease.Duration(o.GetMinHold()),
+		Latest:   o.GetLatest(),
+		Once:     o.GetOnce(),
 	}
 }

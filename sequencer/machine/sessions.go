@@ -119,6 +119,8 @@ func (m *Machine) acquire(req *pb.AcquireRequest) *pb.Response {
 		Limit:    req.Limit,
 		TTL:      lease.Duration(req.Ttl.AsDuration()),
 		MinHold:  lease.Duration(req.MinHold.AsDuration()),
+		Latest:   req.Latest,
+		Once:     req.Once,
 	}
 
 	verdict := m.commandClient(c, &clientactor.Acquire{Now: m.now, Seq: req.Seq, Lock: req.Lock, Options: options})

@@ -206,5 +206,7 @@ func optionsToProto(o lease.Options) *pb.AcquireOptions {
 		Limit:    o.Limit,
 		Ttl:      int64(o.TTL),
 		MinHold:  int64(o.MinHold),
+		Latest:   o.Latest,
+		Once:     o.Once,
 	}
 }

@@ -2,6 +2,7 @@ package machine
 
 import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/lockactor/record"
 )
 
 // This file has what the leader needs to check a request against a quota, and to estimate its cost,
@@ -60,7 +61,7 @@ func (m *Machine) Session(id string) (SessionSummary, bool) {
 type LockSummary struct {
 	InUse       bool
 	Holders     int
-	StoredBy    string // the user who last wrote, and whose quota all the values count against
+	StoredBy    string // the user whose quota all the values count against
 	StoredBytes int
 }
 
@@ -80,6 +81,32 @@ func (m *Machine) StoreGrowth(lock, key, value string) int {
 		return len(value) - len(old)
 	}
 	return storedSize(lock, 1, len(key)+len(value))
+}
+
+// RecordGrowth returns the number of bytes that a lock needs to record a version and a value, either
+// of which may be zero. It also returns the user who would be charged if requester caused that (N14).
+func (m *Machine) RecordGrowth(lock, requester string, latest int64, once string) (growth int, payer string) {
+	payer = m.peekLock(lock).recordPayer(requester)
+	if once != "" {
+		values := m.storedValue(lock, record.OnceKey)
+		if record.HasValue(values, once) {
+			return 0, payer
+		}
+		growth += max(0, m.StoreGrowth(lock, record.OnceKey, record.AppendValue(values, once)))
+	}
+	if latest != 0 {
+		growth += max(0, m.StoreGrowth(lock, record.LatestKey, record.FormatVersion(latest)))
+	}
+	return growth, payer
+}
+
+// recordPayer returns the user to charge for a record that requester causes. Unlike a write, a
+// record does not move the lock's other values to the requester's quota (N14).
+func (l *lockRecord) recordPayer(requester string) string {
+	if l.storedBytes > 0 {
+		return l.storedBy
+	}
+	return requester
 }
 
 // storedSize returns what a number of values, whose keys and contents have the given total length,

@@ -74,7 +74,7 @@ func (x ListSessionsRequest_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ListSessionsRequest_State.Descriptor instead.
 func (ListSessionsRequest_State) EnumDescriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{26, 0}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{28, 0}
 }
 
 type OpenSessionRequest struct {
@@ -431,7 +431,14 @@ type AcquireRequest struct {
 	// How long to park the call while the request is queued. An explicit 0 returns at once. The
 	// default and maximum are a third of the session's TTL or 20 s, whichever is less. A retry may
 	// change it.
-	PollTimeout   *durationpb.Duration `protobuf:"bytes,10,opt,name=poll_timeout,json=pollTimeout,proto3" json:"poll_timeout,omitempty"`
+	PollTimeout *durationpb.Duration `protobuf:"bytes,10,opt,name=poll_timeout,json=pollTimeout,proto3" json:"poll_timeout,omitempty"`
+	// The version of the work, a positive number. The request replaces queued requests with lower
+	// versions, and is REPLACED if a higher one is queued or recorded. Exclusive mode only, and not
+	// with no_wait or max_queue (N13).
+	Latest int64 `protobuf:"varint,11,opt,name=latest,proto3" json:"latest,omitempty"`
+	// Return DONE instead of a lease if MarkDone has recorded this value for the lock: 1 to 64 bytes
+	// without control characters. Exclusive mode only (N14).
+	Once          string `protobuf:"bytes,12,opt,name=once,proto3" json:"once,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -536,6 +543,20 @@ func (x *AcquireRequest) GetPollTimeout() *durationpb.Duration {
 	return nil
 }
 
+func (x *AcquireRequest) GetLatest() int64 {
+	if x != nil {
+		return x.Latest
+	}
+	return 0
+}
+
+func (x *AcquireRequest) GetOnce() string {
+	if x != nil {
+		return x.Once
+	}
+	return ""
+}
+
 type AcquireResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Status AcquireStatus          `protobuf:"varint,1,opt,name=status,proto3,enum=lkactor.v1.AcquireStatus" json:"status,omitempty"`
@@ -553,9 +574,14 @@ type AcquireResponse struct {
 	MinHold *MinHold `protobuf:"bytes,7,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
 	// For DEADLOCK: the first 16 edges of a cycle, or fewer if they are large, starting at the
 	// victim. If one acquire causes more than four victims, the others get no cycle.
-	Cycle         []*WaitEdge `protobuf:"bytes,8,rep,name=cycle,proto3" json:"cycle,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Cycle []*WaitEdge `protobuf:"bytes,8,rep,name=cycle,proto3" json:"cycle,omitempty"`
+	// For REPLACED: the highest version that is now queued or recorded. It does not exceed the
+	// request's own if the newer request has left the queue without a grant (N13).
+	Latest int64 `protobuf:"varint,9,opt,name=latest,proto3" json:"latest,omitempty"`
+	// For REPLACED: the lock's recorded version, or 0.
+	RecordedLatest int64 `protobuf:"varint,10,opt,name=recorded_latest,json=recordedLatest,proto3" json:"recorded_latest,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *AcquireResponse) Reset() {
@@ -642,6 +668,20 @@ func (x *AcquireResponse) GetCycle() []*WaitEdge {
 		return x.Cycle
 	}
 	return nil
+}
+
+func (x *AcquireResponse) GetLatest() int64 {
+	if x != nil {
+		return x.Latest
+	}
+	return 0
+}
+
+func (x *AcquireResponse) GetRecordedLatest() int64 {
+	if x != nil {
+		return x.RecordedLatest
+	}
+	return 0
 }
 
 type CancelAcquireRequest struct {
@@ -977,6 +1017,105 @@ func (x *ReleaseResponse) GetReleased() bool {
 	return false
 }
 
+type MarkDoneRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Lock  string                 `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`
+	// The value, as in AcquireRequest.
+	Once string `protobuf:"bytes,2,opt,name=once,proto3" json:"once,omitempty"`
+	// The token of the lease under which the work was done. It is fenced as in Write, unless the
+	// value is already recorded.
+	Token         int64 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MarkDoneRequest) Reset() {
+	*x = MarkDoneRequest{}
+	mi := &file_lkactor_v1_lock_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MarkDoneRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MarkDoneRequest) ProtoMessage() {}
+
+func (x *MarkDoneRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_lock_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MarkDoneRequest.ProtoReflect.Descriptor instead.
+func (*MarkDoneRequest) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *MarkDoneRequest) GetLock() string {
+	if x != nil {
+		return x.Lock
+	}
+	return ""
+}
+
+func (x *MarkDoneRequest) GetOnce() string {
+	if x != nil {
+		return x.Once
+	}
+	return ""
+}
+
+func (x *MarkDoneRequest) GetToken() int64 {
+	if x != nil {
+		return x.Token
+	}
+	return 0
+}
+
+type MarkDoneResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MarkDoneResponse) Reset() {
+	*x = MarkDoneResponse{}
+	mi := &file_lkactor_v1_lock_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MarkDoneResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MarkDoneResponse) ProtoMessage() {}
+
+func (x *MarkDoneResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_lock_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MarkDoneResponse.ProtoReflect.Descriptor instead.
+func (*MarkDoneResponse) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{15}
+}
+
 type WriteRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Lock  string                 `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`
@@ -990,7 +1129,7 @@ type WriteRequest struct {
 
 func (x *WriteRequest) Reset() {
 	*x = WriteRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[14]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1002,7 +1141,7 @@ func (x *WriteRequest) String() string {
 func (*WriteRequest) ProtoMessage() {}
 
 func (x *WriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[14]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1015,7 +1154,7 @@ func (x *WriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteRequest.ProtoReflect.Descriptor instead.
 func (*WriteRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{14}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *WriteRequest) GetLock() string {
@@ -1054,7 +1193,7 @@ type WriteResponse struct {
 
 func (x *WriteResponse) Reset() {
 	*x = WriteResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[15]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1066,7 +1205,7 @@ func (x *WriteResponse) String() string {
 func (*WriteResponse) ProtoMessage() {}
 
 func (x *WriteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[15]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1079,7 +1218,7 @@ func (x *WriteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteResponse.ProtoReflect.Descriptor instead.
 func (*WriteResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{15}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{17}
 }
 
 type DeleteRequest struct {
@@ -1093,7 +1232,7 @@ type DeleteRequest struct {
 
 func (x *DeleteRequest) Reset() {
 	*x = DeleteRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[16]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1105,7 +1244,7 @@ func (x *DeleteRequest) String() string {
 func (*DeleteRequest) ProtoMessage() {}
 
 func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[16]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1118,7 +1257,7 @@ func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{16}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DeleteRequest) GetLock() string {
@@ -1150,7 +1289,7 @@ type DeleteResponse struct {
 
 func (x *DeleteResponse) Reset() {
 	*x = DeleteResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[17]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1162,7 +1301,7 @@ func (x *DeleteResponse) String() string {
 func (*DeleteResponse) ProtoMessage() {}
 
 func (x *DeleteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[17]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1175,7 +1314,7 @@ func (x *DeleteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteResponse.ProtoReflect.Descriptor instead.
 func (*DeleteResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{17}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{19}
 }
 
 type ReadRequest struct {
@@ -1188,7 +1327,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[18]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1200,7 +1339,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[18]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1213,7 +1352,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{18}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ReadRequest) GetLock() string {
@@ -1240,7 +1379,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[19]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1252,7 +1391,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[19]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1265,7 +1404,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{19}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ReadResponse) GetValue() string {
@@ -1286,7 +1425,7 @@ type GetLockRequest struct {
 
 func (x *GetLockRequest) Reset() {
 	*x = GetLockRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[20]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1298,7 +1437,7 @@ func (x *GetLockRequest) String() string {
 func (*GetLockRequest) ProtoMessage() {}
 
 func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[20]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1311,7 +1450,7 @@ func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockRequest.ProtoReflect.Descriptor instead.
 func (*GetLockRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{20}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *GetLockRequest) GetLock() string {
@@ -1341,7 +1480,7 @@ type GetLockResponse struct {
 
 func (x *GetLockResponse) Reset() {
 	*x = GetLockResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[21]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1353,7 +1492,7 @@ func (x *GetLockResponse) String() string {
 func (*GetLockResponse) ProtoMessage() {}
 
 func (x *GetLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[21]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1366,7 +1505,7 @@ func (x *GetLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockResponse.ProtoReflect.Descriptor instead.
 func (*GetLockResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{21}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *GetLockResponse) GetLock() *Lock {
@@ -1401,7 +1540,7 @@ type GetSessionRequest struct {
 
 func (x *GetSessionRequest) Reset() {
 	*x = GetSessionRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[22]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1413,7 +1552,7 @@ func (x *GetSessionRequest) String() string {
 func (*GetSessionRequest) ProtoMessage() {}
 
 func (x *GetSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[22]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1426,7 +1565,7 @@ func (x *GetSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSessionRequest.ProtoReflect.Descriptor instead.
 func (*GetSessionRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{22}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *GetSessionRequest) GetSessionId() string {
@@ -1463,7 +1602,7 @@ type GetSessionResponse struct {
 
 func (x *GetSessionResponse) Reset() {
 	*x = GetSessionResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[23]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1475,7 +1614,7 @@ func (x *GetSessionResponse) String() string {
 func (*GetSessionResponse) ProtoMessage() {}
 
 func (x *GetSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[23]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1488,7 +1627,7 @@ func (x *GetSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSessionResponse.ProtoReflect.Descriptor instead.
 func (*GetSessionResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{23}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *GetSessionResponse) GetSession() *Session {
@@ -1554,7 +1693,7 @@ type ListLocksRequest struct {
 
 func (x *ListLocksRequest) Reset() {
 	*x = ListLocksRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[24]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1566,7 +1705,7 @@ func (x *ListLocksRequest) String() string {
 func (*ListLocksRequest) ProtoMessage() {}
 
 func (x *ListLocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[24]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1579,7 +1718,7 @@ func (x *ListLocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLocksRequest.ProtoReflect.Descriptor instead.
 func (*ListLocksRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{24}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ListLocksRequest) GetPrefix() string {
@@ -1637,7 +1776,7 @@ type ListLocksResponse struct {
 
 func (x *ListLocksResponse) Reset() {
 	*x = ListLocksResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[25]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1649,7 +1788,7 @@ func (x *ListLocksResponse) String() string {
 func (*ListLocksResponse) ProtoMessage() {}
 
 func (x *ListLocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[25]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1662,7 +1801,7 @@ func (x *ListLocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLocksResponse.ProtoReflect.Descriptor instead.
 func (*ListLocksResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{25}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ListLocksResponse) GetLocks() []*Lock {
@@ -1706,7 +1845,7 @@ type ListSessionsRequest struct {
 
 func (x *ListSessionsRequest) Reset() {
 	*x = ListSessionsRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[26]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1718,7 +1857,7 @@ func (x *ListSessionsRequest) String() string {
 func (*ListSessionsRequest) ProtoMessage() {}
 
 func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[26]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1731,7 +1870,7 @@ func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsRequest.ProtoReflect.Descriptor instead.
 func (*ListSessionsRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{26}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ListSessionsRequest) GetPrefix() string {
@@ -1787,7 +1926,7 @@ type ListSessionsResponse struct {
 
 func (x *ListSessionsResponse) Reset() {
 	*x = ListSessionsResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[27]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1799,7 +1938,7 @@ func (x *ListSessionsResponse) String() string {
 func (*ListSessionsResponse) ProtoMessage() {}
 
 func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[27]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1812,7 +1951,7 @@ func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsResponse.ProtoReflect.Descriptor instead.
 func (*ListSessionsResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{27}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ListSessionsResponse) GetSessions() []*Session {
@@ -1845,7 +1984,7 @@ type GetWaitChainRequest struct {
 
 func (x *GetWaitChainRequest) Reset() {
 	*x = GetWaitChainRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[28]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1857,7 +1996,7 @@ func (x *GetWaitChainRequest) String() string {
 func (*GetWaitChainRequest) ProtoMessage() {}
 
 func (x *GetWaitChainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[28]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1870,7 +2009,7 @@ func (x *GetWaitChainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWaitChainRequest.ProtoReflect.Descriptor instead.
 func (*GetWaitChainRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{28}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *GetWaitChainRequest) GetSessionId() string {
@@ -1899,7 +2038,7 @@ type GetWaitChainResponse struct {
 
 func (x *GetWaitChainResponse) Reset() {
 	*x = GetWaitChainResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[29]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1911,7 +2050,7 @@ func (x *GetWaitChainResponse) String() string {
 func (*GetWaitChainResponse) ProtoMessage() {}
 
 func (x *GetWaitChainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[29]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1924,7 +2063,7 @@ func (x *GetWaitChainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWaitChainResponse.ProtoReflect.Descriptor instead.
 func (*GetWaitChainResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{29}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *GetWaitChainResponse) GetLinks() []*GetWaitChainResponse_Link {
@@ -1973,7 +2112,7 @@ type ListEventsRequest struct {
 
 func (x *ListEventsRequest) Reset() {
 	*x = ListEventsRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[30]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1985,7 +2124,7 @@ func (x *ListEventsRequest) String() string {
 func (*ListEventsRequest) ProtoMessage() {}
 
 func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[30]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1998,7 +2137,7 @@ func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsRequest.ProtoReflect.Descriptor instead.
 func (*ListEventsRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{30}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ListEventsRequest) GetAfterRevision() uint64 {
@@ -2048,7 +2187,7 @@ type ListEventsResponse struct {
 
 func (x *ListEventsResponse) Reset() {
 	*x = ListEventsResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[31]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2060,7 +2199,7 @@ func (x *ListEventsResponse) String() string {
 func (*ListEventsResponse) ProtoMessage() {}
 
 func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[31]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2073,7 +2212,7 @@ func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsResponse.ProtoReflect.Descriptor instead.
 func (*ListEventsResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{31}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ListEventsResponse) GetEvents() []*Event {
@@ -2106,7 +2245,7 @@ type ListProblemsRequest struct {
 
 func (x *ListProblemsRequest) Reset() {
 	*x = ListProblemsRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[32]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2118,7 +2257,7 @@ func (x *ListProblemsRequest) String() string {
 func (*ListProblemsRequest) ProtoMessage() {}
 
 func (x *ListProblemsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[32]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2131,7 +2270,7 @@ func (x *ListProblemsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProblemsRequest.ProtoReflect.Descriptor instead.
 func (*ListProblemsRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{32}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ListProblemsRequest) GetLock() string {
@@ -2182,7 +2321,7 @@ type ListProblemsResponse struct {
 
 func (x *ListProblemsResponse) Reset() {
 	*x = ListProblemsResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[33]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2194,7 +2333,7 @@ func (x *ListProblemsResponse) String() string {
 func (*ListProblemsResponse) ProtoMessage() {}
 
 func (x *ListProblemsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[33]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2207,7 +2346,7 @@ func (x *ListProblemsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProblemsResponse.ProtoReflect.Descriptor instead.
 func (*ListProblemsResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{33}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ListProblemsResponse) GetDeadlocks() []*Event {
@@ -2264,7 +2403,7 @@ type RefusingLease struct {
 
 func (x *RefusingLease) Reset() {
 	*x = RefusingLease{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[34]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2276,7 +2415,7 @@ func (x *RefusingLease) String() string {
 func (*RefusingLease) ProtoMessage() {}
 
 func (x *RefusingLease) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[34]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2289,7 +2428,7 @@ func (x *RefusingLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusingLease.ProtoReflect.Descriptor instead.
 func (*RefusingLease) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{34}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RefusingLease) GetLock() string {
@@ -2342,7 +2481,7 @@ type GetStatsRequest struct {
 
 func (x *GetStatsRequest) Reset() {
 	*x = GetStatsRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[35]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2354,7 +2493,7 @@ func (x *GetStatsRequest) String() string {
 func (*GetStatsRequest) ProtoMessage() {}
 
 func (x *GetStatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[35]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2367,7 +2506,7 @@ func (x *GetStatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatsRequest.ProtoReflect.Descriptor instead.
 func (*GetStatsRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{35}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{37}
 }
 
 type GetStatsResponse struct {
@@ -2394,7 +2533,7 @@ type GetStatsResponse struct {
 
 func (x *GetStatsResponse) Reset() {
 	*x = GetStatsResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[36]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2406,7 +2545,7 @@ func (x *GetStatsResponse) String() string {
 func (*GetStatsResponse) ProtoMessage() {}
 
 func (x *GetStatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[36]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2419,7 +2558,7 @@ func (x *GetStatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatsResponse.ProtoReflect.Descriptor instead.
 func (*GetStatsResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{36}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *GetStatsResponse) GetTotals() *GetStatsResponse_Totals {
@@ -2473,7 +2612,7 @@ type GetUserRequest struct {
 
 func (x *GetUserRequest) Reset() {
 	*x = GetUserRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[37]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2485,7 +2624,7 @@ func (x *GetUserRequest) String() string {
 func (*GetUserRequest) ProtoMessage() {}
 
 func (x *GetUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[37]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2498,7 +2637,7 @@ func (x *GetUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUserRequest.ProtoReflect.Descriptor instead.
 func (*GetUserRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{37}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{39}
 }
 
 type GetUserResponse struct {
@@ -2515,7 +2654,7 @@ type GetUserResponse struct {
 
 func (x *GetUserResponse) Reset() {
 	*x = GetUserResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[38]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2527,7 +2666,7 @@ func (x *GetUserResponse) String() string {
 func (*GetUserResponse) ProtoMessage() {}
 
 func (x *GetUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[38]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2540,7 +2679,7 @@ func (x *GetUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUserResponse.ProtoReflect.Descriptor instead.
 func (*GetUserResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{38}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *GetUserResponse) GetName() string {
@@ -2576,7 +2715,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[39]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2588,7 +2727,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[39]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2601,7 +2740,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{39}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *WatchRequest) GetAfterRevision() uint64 {
@@ -2637,7 +2776,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[40]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2649,7 +2788,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[40]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2662,7 +2801,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{40}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *WatchResponse) GetEvents() []*Event {
@@ -2689,7 +2828,7 @@ type BatchRequest struct {
 
 func (x *BatchRequest) Reset() {
 	*x = BatchRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[41]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2701,7 +2840,7 @@ func (x *BatchRequest) String() string {
 func (*BatchRequest) ProtoMessage() {}
 
 func (x *BatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[41]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2714,7 +2853,7 @@ func (x *BatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRequest.ProtoReflect.Descriptor instead.
 func (*BatchRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{41}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *BatchRequest) GetRequests() []*Request {
@@ -2733,7 +2872,7 @@ type BatchResponse struct {
 
 func (x *BatchResponse) Reset() {
 	*x = BatchResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[42]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2745,7 +2884,7 @@ func (x *BatchResponse) String() string {
 func (*BatchResponse) ProtoMessage() {}
 
 func (x *BatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[42]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2758,7 +2897,7 @@ func (x *BatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchResponse.ProtoReflect.Descriptor instead.
 func (*BatchResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{42}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *BatchResponse) GetItems() []*BatchResponse_Item {
@@ -2793,6 +2932,7 @@ type Request struct {
 	//	*Request_ListEvents
 	//	*Request_ListProblems
 	//	*Request_GetStats
+	//	*Request_MarkDone
 	Op            isRequest_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2800,7 +2940,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[43]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2812,7 +2952,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[43]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2825,7 +2965,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{43}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Request) GetOp() isRequest_Op {
@@ -3015,6 +3155,15 @@ func (x *Request) GetGetStats() *GetStatsRequest {
 	return nil
 }
 
+func (x *Request) GetMarkDone() *MarkDoneRequest {
+	if x != nil {
+		if x, ok := x.Op.(*Request_MarkDone); ok {
+			return x.MarkDone
+		}
+	}
+	return nil
+}
+
 type isRequest_Op interface {
 	isRequest_Op()
 }
@@ -3099,6 +3248,10 @@ type Request_GetStats struct {
 	GetStats *GetStatsRequest `protobuf:"bytes,21,opt,name=get_stats,json=getStats,proto3,oneof"`
 }
 
+type Request_MarkDone struct {
+	MarkDone *MarkDoneRequest `protobuf:"bytes,22,opt,name=mark_done,json=markDone,proto3,oneof"`
+}
+
 func (*Request_OpenSession) isRequest_Op() {}
 
 func (*Request_KeepAlive) isRequest_Op() {}
@@ -3139,6 +3292,8 @@ func (*Request_ListProblems) isRequest_Op() {}
 
 func (*Request_GetStats) isRequest_Op() {}
 
+func (*Request_MarkDone) isRequest_Op() {}
+
 // Response is the result of a Request: an error, or the field with the same name.
 type Response struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3165,6 +3320,7 @@ type Response struct {
 	//	*Response_ListEvents
 	//	*Response_ListProblems
 	//	*Response_GetStats
+	//	*Response_MarkDone
 	Result        isResponse_Result `protobuf_oneof:"result"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3172,7 +3328,7 @@ type Response struct {
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[44]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3184,7 +3340,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[44]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3197,7 +3353,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{44}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Response) GetResult() isResponse_Result {
@@ -3396,6 +3552,15 @@ func (x *Response) GetGetStats() *GetStatsResponse {
 	return nil
 }
 
+func (x *Response) GetMarkDone() *MarkDoneResponse {
+	if x != nil {
+		if x, ok := x.Result.(*Response_MarkDone); ok {
+			return x.MarkDone
+		}
+	}
+	return nil
+}
+
 type isResponse_Result interface {
 	isResponse_Result()
 }
@@ -3484,6 +3649,10 @@ type Response_GetStats struct {
 	GetStats *GetStatsResponse `protobuf:"bytes,21,opt,name=get_stats,json=getStats,proto3,oneof"`
 }
 
+type Response_MarkDone struct {
+	MarkDone *MarkDoneResponse `protobuf:"bytes,22,opt,name=mark_done,json=markDone,proto3,oneof"`
+}
+
 func (*Response_Error) isResponse_Result() {}
 
 func (*Response_OpenSession) isResponse_Result() {}
@@ -3526,6 +3695,8 @@ func (*Response_ListProblems) isResponse_Result() {}
 
 func (*Response_GetStats) isResponse_Result() {}
 
+func (*Response_MarkDone) isResponse_Result() {}
+
 // Blocked is a session that waits for the requested one, directly or through other sessions.
 type GetSessionResponse_Blocked struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -3540,7 +3711,7 @@ type GetSessionResponse_Blocked struct {
 
 func (x *GetSessionResponse_Blocked) Reset() {
 	*x = GetSessionResponse_Blocked{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[46]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3552,7 +3723,7 @@ func (x *GetSessionResponse_Blocked) String() string {
 func (*GetSessionResponse_Blocked) ProtoMessage() {}
 
 func (x *GetSessionResponse_Blocked) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[46]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3565,7 +3736,7 @@ func (x *GetSessionResponse_Blocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSessionResponse_Blocked.ProtoReflect.Descriptor instead.
 func (*GetSessionResponse_Blocked) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{23, 0}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{25, 0}
 }
 
 func (x *GetSessionResponse_Blocked) GetWaiter() *Waiter {
@@ -3601,7 +3772,7 @@ type GetWaitChainResponse_Link struct {
 
 func (x *GetWaitChainResponse_Link) Reset() {
 	*x = GetWaitChainResponse_Link{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[47]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3613,7 +3784,7 @@ func (x *GetWaitChainResponse_Link) String() string {
 func (*GetWaitChainResponse_Link) ProtoMessage() {}
 
 func (x *GetWaitChainResponse_Link) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[47]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3626,7 +3797,7 @@ func (x *GetWaitChainResponse_Link) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWaitChainResponse_Link.ProtoReflect.Descriptor instead.
 func (*GetWaitChainResponse_Link) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{29, 0}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{31, 0}
 }
 
 func (x *GetWaitChainResponse_Link) GetWaiter() *Waiter {
@@ -3659,7 +3830,7 @@ type GetStatsResponse_Totals struct {
 
 func (x *GetStatsResponse_Totals) Reset() {
 	*x = GetStatsResponse_Totals{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[48]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3671,7 +3842,7 @@ func (x *GetStatsResponse_Totals) String() string {
 func (*GetStatsResponse_Totals) ProtoMessage() {}
 
 func (x *GetStatsResponse_Totals) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[48]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3684,7 +3855,7 @@ func (x *GetStatsResponse_Totals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatsResponse_Totals.ProtoReflect.Descriptor instead.
 func (*GetStatsResponse_Totals) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{36, 0}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{38, 0}
 }
 
 func (x *GetStatsResponse_Totals) GetSessions() uint32 {
@@ -3734,7 +3905,7 @@ type GetStatsResponse_Sample struct {
 
 func (x *GetStatsResponse_Sample) Reset() {
 	*x = GetStatsResponse_Sample{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[49]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3746,7 +3917,7 @@ func (x *GetStatsResponse_Sample) String() string {
 func (*GetStatsResponse_Sample) ProtoMessage() {}
 
 func (x *GetStatsResponse_Sample) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[49]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3759,7 +3930,7 @@ func (x *GetStatsResponse_Sample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatsResponse_Sample.ProtoReflect.Descriptor instead.
 func (*GetStatsResponse_Sample) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{36, 1}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{38, 1}
 }
 
 func (x *GetStatsResponse_Sample) GetGrants() uint32 {
@@ -3816,7 +3987,7 @@ type GetStatsResponse_Blocker struct {
 
 func (x *GetStatsResponse_Blocker) Reset() {
 	*x = GetStatsResponse_Blocker{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[50]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3828,7 +3999,7 @@ func (x *GetStatsResponse_Blocker) String() string {
 func (*GetStatsResponse_Blocker) ProtoMessage() {}
 
 func (x *GetStatsResponse_Blocker) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[50]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3841,7 +4012,7 @@ func (x *GetStatsResponse_Blocker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatsResponse_Blocker.ProtoReflect.Descriptor instead.
 func (*GetStatsResponse_Blocker) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{36, 2}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{38, 2}
 }
 
 func (x *GetStatsResponse_Blocker) GetHolder() *Holder {
@@ -3932,7 +4103,7 @@ type BatchResponse_Item struct {
 
 func (x *BatchResponse_Item) Reset() {
 	*x = BatchResponse_Item{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[52]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3944,7 +4115,7 @@ func (x *BatchResponse_Item) String() string {
 func (*BatchResponse_Item) ProtoMessage() {}
 
 func (x *BatchResponse_Item) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[52]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3957,7 +4128,7 @@ func (x *BatchResponse_Item) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchResponse_Item.ProtoReflect.Descriptor instead.
 func (*BatchResponse_Item) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{42, 0}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{44, 0}
 }
 
 func (x *BatchResponse_Item) GetIndex() uint32 {
@@ -4005,7 +4176,7 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\aexpired\x18\x02 \x01(\bR\aexpired\"Y\n" +
 	"\x14CloseSessionResponse\x12\x16\n" +
 	"\x06closed\x18\x01 \x01(\bR\x06closed\x12)\n" +
-	"\x06leases\x18\x02 \x03(\v2\x11.lkactor.v1.LeaseR\x06leases\"\xe8\x02\n" +
+	"\x06leases\x18\x02 \x03(\v2\x11.lkactor.v1.LeaseR\x06leases\"\x94\x03\n" +
 	"\x0eAcquireRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x10\n" +
@@ -4018,7 +4189,9 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\bmin_hold\x18\b \x01(\v2\x19.google.protobuf.DurationR\aminHold\x12\x14\n" +
 	"\x05limit\x18\t \x01(\rR\x05limit\x12<\n" +
 	"\fpoll_timeout\x18\n" +
-	" \x01(\v2\x19.google.protobuf.DurationR\vpollTimeout\"\xd9\x02\n" +
+	" \x01(\v2\x19.google.protobuf.DurationR\vpollTimeout\x12\x16\n" +
+	"\x06latest\x18\v \x01(\x03R\x06latest\x12\x12\n" +
+	"\x04once\x18\f \x01(\tR\x04once\"\x9a\x03\n" +
 	"\x0fAcquireResponse\x121\n" +
 	"\x06status\x18\x01 \x01(\x0e2\x19.lkactor.v1.AcquireStatusR\x06status\x12'\n" +
 	"\x05lease\x18\x02 \x01(\v2\x11.lkactor.v1.LeaseR\x05lease\x12\x1a\n" +
@@ -4027,7 +4200,10 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\fholder_count\x18\x05 \x01(\rR\vholderCount\x12!\n" +
 	"\fwaiter_count\x18\x06 \x01(\rR\vwaiterCount\x12.\n" +
 	"\bmin_hold\x18\a \x01(\v2\x13.lkactor.v1.MinHoldR\aminHold\x12*\n" +
-	"\x05cycle\x18\b \x03(\v2\x14.lkactor.v1.WaitEdgeR\x05cycle\"G\n" +
+	"\x05cycle\x18\b \x03(\v2\x14.lkactor.v1.WaitEdgeR\x05cycle\x12\x16\n" +
+	"\x06latest\x18\t \x01(\x03R\x06latest\x12'\n" +
+	"\x0frecorded_latest\x18\n" +
+	" \x01(\x03R\x0erecordedLatest\"G\n" +
 	"\x14CancelAcquireRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x10\n" +
@@ -4050,7 +4226,12 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\rskip_min_hold\x18\x04 \x01(\bR\vskipMinHold\x12\x18\n" +
 	"\aexpired\x18\x05 \x01(\bR\aexpired\"-\n" +
 	"\x0fReleaseResponse\x12\x1a\n" +
-	"\breleased\x18\x01 \x01(\bR\breleased\"`\n" +
+	"\breleased\x18\x01 \x01(\bR\breleased\"O\n" +
+	"\x0fMarkDoneRequest\x12\x12\n" +
+	"\x04lock\x18\x01 \x01(\tR\x04lock\x12\x12\n" +
+	"\x04once\x18\x02 \x01(\tR\x04once\x12\x14\n" +
+	"\x05token\x18\x03 \x01(\x03R\x05token\"\x12\n" +
+	"\x10MarkDoneResponse\"`\n" +
 	"\fWriteRequest\x12\x12\n" +
 	"\x04lock\x18\x01 \x01(\tR\x04lock\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x14\n" +
@@ -4220,7 +4401,8 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\x05items\x18\x01 \x03(\v2\x1e.lkactor.v1.BatchResponse.ItemR\x05items\x1aN\n" +
 	"\x04Item\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x120\n" +
-	"\bresponse\x18\x02 \x01(\v2\x14.lkactor.v1.ResponseR\bresponse\"\xef\t\n" +
+	"\bresponse\x18\x02 \x01(\v2\x14.lkactor.v1.ResponseR\bresponse\"\xab\n" +
+	"\n" +
 	"\aRequest\x12C\n" +
 	"\fopen_session\x18\x02 \x01(\v2\x1e.lkactor.v1.OpenSessionRequestH\x00R\vopenSession\x12=\n" +
 	"\n" +
@@ -4246,8 +4428,9 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\vlist_events\x18\x13 \x01(\v2\x1d.lkactor.v1.ListEventsRequestH\x00R\n" +
 	"listEvents\x12F\n" +
 	"\rlist_problems\x18\x14 \x01(\v2\x1f.lkactor.v1.ListProblemsRequestH\x00R\flistProblems\x12:\n" +
-	"\tget_stats\x18\x15 \x01(\v2\x1b.lkactor.v1.GetStatsRequestH\x00R\bgetStatsB\x04\n" +
-	"\x02op\"\xb3\n" +
+	"\tget_stats\x18\x15 \x01(\v2\x1b.lkactor.v1.GetStatsRequestH\x00R\bgetStats\x12:\n" +
+	"\tmark_done\x18\x16 \x01(\v2\x1b.lkactor.v1.MarkDoneRequestH\x00R\bmarkDoneB\x04\n" +
+	"\x02op\"\xf0\n" +
 	"\n" +
 	"\bResponse\x12)\n" +
 	"\x05error\x18\x01 \x01(\v2\x11.lkactor.v1.ErrorH\x00R\x05error\x12D\n" +
@@ -4275,8 +4458,9 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\vlist_events\x18\x13 \x01(\v2\x1e.lkactor.v1.ListEventsResponseH\x00R\n" +
 	"listEvents\x12G\n" +
 	"\rlist_problems\x18\x14 \x01(\v2 .lkactor.v1.ListProblemsResponseH\x00R\flistProblems\x12;\n" +
-	"\tget_stats\x18\x15 \x01(\v2\x1c.lkactor.v1.GetStatsResponseH\x00R\bgetStatsB\b\n" +
-	"\x06result2\xfc\v\n" +
+	"\tget_stats\x18\x15 \x01(\v2\x1c.lkactor.v1.GetStatsResponseH\x00R\bgetStats\x12;\n" +
+	"\tmark_done\x18\x16 \x01(\v2\x1c.lkactor.v1.MarkDoneResponseH\x00R\bmarkDoneB\b\n" +
+	"\x06result2\xc3\f\n" +
 	"\vLockService\x12N\n" +
 	"\vOpenSession\x12\x1e.lkactor.v1.OpenSessionRequest\x1a\x1f.lkactor.v1.OpenSessionResponse\x12H\n" +
 	"\tKeepAlive\x12\x1c.lkactor.v1.KeepAliveRequest\x1a\x1d.lkactor.v1.KeepAliveResponse\x12Q\n" +
@@ -4284,7 +4468,8 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\aAcquire\x12\x1a.lkactor.v1.AcquireRequest\x1a\x1b.lkactor.v1.AcquireResponse\x12T\n" +
 	"\rCancelAcquire\x12 .lkactor.v1.CancelAcquireRequest\x1a!.lkactor.v1.CancelAcquireResponse\x12<\n" +
 	"\x05Renew\x12\x18.lkactor.v1.RenewRequest\x1a\x19.lkactor.v1.RenewResponse\x12B\n" +
-	"\aRelease\x12\x1a.lkactor.v1.ReleaseRequest\x1a\x1b.lkactor.v1.ReleaseResponse\x12<\n" +
+	"\aRelease\x12\x1a.lkactor.v1.ReleaseRequest\x1a\x1b.lkactor.v1.ReleaseResponse\x12E\n" +
+	"\bMarkDone\x12\x1b.lkactor.v1.MarkDoneRequest\x1a\x1c.lkactor.v1.MarkDoneResponse\x12<\n" +
 	"\x05Write\x12\x18.lkactor.v1.WriteRequest\x1a\x19.lkactor.v1.WriteResponse\x12?\n" +
 	"\x06Delete\x12\x19.lkactor.v1.DeleteRequest\x1a\x1a.lkactor.v1.DeleteResponse\x129\n" +
 	"\x04Read\x12\x17.lkactor.v1.ReadRequest\x1a\x18.lkactor.v1.ReadResponse\x12B\n" +
@@ -4315,7 +4500,7 @@ func file_lkactor_v1_lock_proto_rawDescGZIP() []byte {
 }
 
 var file_lkactor_v1_lock_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_lkactor_v1_lock_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
+var file_lkactor_v1_lock_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
 var file_lkactor_v1_lock_proto_goTypes = []any{
 	(ListSessionsRequest_State)(0),     // 0: lkactor.v1.ListSessionsRequest.State
 	(*OpenSessionRequest)(nil),         // 1: lkactor.v1.OpenSessionRequest
@@ -4332,112 +4517,114 @@ var file_lkactor_v1_lock_proto_goTypes = []any{
 	(*RenewResponse)(nil),              // 12: lkactor.v1.RenewResponse
 	(*ReleaseRequest)(nil),             // 13: lkactor.v1.ReleaseRequest
 	(*ReleaseResponse)(nil),            // 14: lkactor.v1.ReleaseResponse
-	(*WriteRequest)(nil),               // 15: lkactor.v1.WriteRequest
-	(*WriteResponse)(nil),              // 16: lkactor.v1.WriteResponse
-	(*DeleteRequest)(nil),              // 17: lkactor.v1.DeleteRequest
-	(*DeleteResponse)(nil),             // 18: lkactor.v1.DeleteResponse
-	(*ReadRequest)(nil),                // 19: lkactor.v1.ReadRequest
-	(*ReadResponse)(nil),               // 20: lkactor.v1.ReadResponse
-	(*GetLockRequest)(nil),             // 21: lkactor.v1.GetLockRequest
-	(*GetLockResponse)(nil),            // 22: lkactor.v1.GetLockResponse
-	(*GetSessionRequest)(nil),          // 23: lkactor.v1.GetSessionRequest
-	(*GetSessionResponse)(nil),         // 24: lkactor.v1.GetSessionResponse
-	(*ListLocksRequest)(nil),           // 25: lkactor.v1.ListLocksRequest
-	(*ListLocksResponse)(nil),          // 26: lkactor.v1.ListLocksResponse
-	(*ListSessionsRequest)(nil),        // 27: lkactor.v1.ListSessionsRequest
-	(*ListSessionsResponse)(nil),       // 28: lkactor.v1.ListSessionsResponse
-	(*GetWaitChainRequest)(nil),        // 29: lkactor.v1.GetWaitChainRequest
-	(*GetWaitChainResponse)(nil),       // 30: lkactor.v1.GetWaitChainResponse
-	(*ListEventsRequest)(nil),          // 31: lkactor.v1.ListEventsRequest
-	(*ListEventsResponse)(nil),         // 32: lkactor.v1.ListEventsResponse
-	(*ListProblemsRequest)(nil),        // 33: lkactor.v1.ListProblemsRequest
-	(*ListProblemsResponse)(nil),       // 34: lkactor.v1.ListProblemsResponse
-	(*RefusingLease)(nil),              // 35: lkactor.v1.RefusingLease
-	(*GetStatsRequest)(nil),            // 36: lkactor.v1.GetStatsRequest
-	(*GetStatsResponse)(nil),           // 37: lkactor.v1.GetStatsResponse
-	(*GetUserRequest)(nil),             // 38: lkactor.v1.GetUserRequest
-	(*GetUserResponse)(nil),            // 39: lkactor.v1.GetUserResponse
-	(*WatchRequest)(nil),               // 40: lkactor.v1.WatchRequest
-	(*WatchResponse)(nil),              // 41: lkactor.v1.WatchResponse
-	(*BatchRequest)(nil),               // 42: lkactor.v1.BatchRequest
-	(*BatchResponse)(nil),              // 43: lkactor.v1.BatchResponse
-	(*Request)(nil),                    // 44: lkactor.v1.Request
-	(*Response)(nil),                   // 45: lkactor.v1.Response
-	nil,                                // 46: lkactor.v1.OpenSessionRequest.MetadataEntry
-	(*GetSessionResponse_Blocked)(nil), // 47: lkactor.v1.GetSessionResponse.Blocked
-	(*GetWaitChainResponse_Link)(nil),  // 48: lkactor.v1.GetWaitChainResponse.Link
-	(*GetStatsResponse_Totals)(nil),    // 49: lkactor.v1.GetStatsResponse.Totals
-	(*GetStatsResponse_Sample)(nil),    // 50: lkactor.v1.GetStatsResponse.Sample
-	(*GetStatsResponse_Blocker)(nil),   // 51: lkactor.v1.GetStatsResponse.Blocker
-	nil,                                // 52: lkactor.v1.GetUserResponse.RolesEntry
-	(*BatchResponse_Item)(nil),         // 53: lkactor.v1.BatchResponse.Item
-	(*durationpb.Duration)(nil),        // 54: google.protobuf.Duration
-	(*Lease)(nil),                      // 55: lkactor.v1.Lease
-	(AcquireStatus)(0),                 // 56: lkactor.v1.AcquireStatus
-	(Mode)(0),                          // 57: lkactor.v1.Mode
-	(*Holder)(nil),                     // 58: lkactor.v1.Holder
-	(*MinHold)(nil),                    // 59: lkactor.v1.MinHold
-	(*WaitEdge)(nil),                   // 60: lkactor.v1.WaitEdge
-	(*Lock)(nil),                       // 61: lkactor.v1.Lock
-	(*Interval)(nil),                   // 62: lkactor.v1.Interval
-	(*Session)(nil),                    // 63: lkactor.v1.Session
-	(*Event)(nil),                      // 64: lkactor.v1.Event
-	(*SessionInfo)(nil),                // 65: lkactor.v1.SessionInfo
-	(*RevokeRequest)(nil),              // 66: lkactor.v1.RevokeRequest
-	(*RevokeSessionRequest)(nil),       // 67: lkactor.v1.RevokeSessionRequest
-	(*Error)(nil),                      // 68: lkactor.v1.Error
-	(*RevokeResponse)(nil),             // 69: lkactor.v1.RevokeResponse
-	(*RevokeSessionResponse)(nil),      // 70: lkactor.v1.RevokeSessionResponse
-	(*Waiter)(nil),                     // 71: lkactor.v1.Waiter
+	(*MarkDoneRequest)(nil),            // 15: lkactor.v1.MarkDoneRequest
+	(*MarkDoneResponse)(nil),           // 16: lkactor.v1.MarkDoneResponse
+	(*WriteRequest)(nil),               // 17: lkactor.v1.WriteRequest
+	(*WriteResponse)(nil),              // 18: lkactor.v1.WriteResponse
+	(*DeleteRequest)(nil),              // 19: lkactor.v1.DeleteRequest
+	(*DeleteResponse)(nil),             // 20: lkactor.v1.DeleteResponse
+	(*ReadRequest)(nil),                // 21: lkactor.v1.ReadRequest
+	(*ReadResponse)(nil),               // 22: lkactor.v1.ReadResponse
+	(*GetLockRequest)(nil),             // 23: lkactor.v1.GetLockRequest
+	(*GetLockResponse)(nil),            // 24: lkactor.v1.GetLockResponse
+	(*GetSessionRequest)(nil),          // 25: lkactor.v1.GetSessionRequest
+	(*GetSessionResponse)(nil),         // 26: lkactor.v1.GetSessionResponse
+	(*ListLocksRequest)(nil),           // 27: lkactor.v1.ListLocksRequest
+	(*ListLocksResponse)(nil),          // 28: lkactor.v1.ListLocksResponse
+	(*ListSessionsRequest)(nil),        // 29: lkactor.v1.ListSessionsRequest
+	(*ListSessionsResponse)(nil),       // 30: lkactor.v1.ListSessionsResponse
+	(*GetWaitChainRequest)(nil),        // 31: lkactor.v1.GetWaitChainRequest
+	(*GetWaitChainResponse)(nil),       // 32: lkactor.v1.GetWaitChainResponse
+	(*ListEventsRequest)(nil),          // 33: lkactor.v1.ListEventsRequest
+	(*ListEventsResponse)(nil),         // 34: lkactor.v1.ListEventsResponse
+	(*ListProblemsRequest)(nil),        // 35: lkactor.v1.ListProblemsRequest
+	(*ListProblemsResponse)(nil),       // 36: lkactor.v1.ListProblemsResponse
+	(*RefusingLease)(nil),              // 37: lkactor.v1.RefusingLease
+	(*GetStatsRequest)(nil),            // 38: lkactor.v1.GetStatsRequest
+	(*GetStatsResponse)(nil),           // 39: lkactor.v1.GetStatsResponse
+	(*GetUserRequest)(nil),             // 40: lkactor.v1.GetUserRequest
+	(*GetUserResponse)(nil),            // 41: lkactor.v1.GetUserResponse
+	(*WatchRequest)(nil),               // 42: lkactor.v1.WatchRequest
+	(*WatchResponse)(nil),              // 43: lkactor.v1.WatchResponse
+	(*BatchRequest)(nil),               // 44: lkactor.v1.BatchRequest
+	(*BatchResponse)(nil),              // 45: lkactor.v1.BatchResponse
+	(*Request)(nil),                    // 46: lkactor.v1.Request
+	(*Response)(nil),                   // 47: lkactor.v1.Response
+	nil,                                // 48: lkactor.v1.OpenSessionRequest.MetadataEntry
+	(*GetSessionResponse_Blocked)(nil), // 49: lkactor.v1.GetSessionResponse.Blocked
+	(*GetWaitChainResponse_Link)(nil),  // 50: lkactor.v1.GetWaitChainResponse.Link
+	(*GetStatsResponse_Totals)(nil),    // 51: lkactor.v1.GetStatsResponse.Totals
+	(*GetStatsResponse_Sample)(nil),    // 52: lkactor.v1.GetStatsResponse.Sample
+	(*GetStatsResponse_Blocker)(nil),   // 53: lkactor.v1.GetStatsResponse.Blocker
+	nil,                                // 54: lkactor.v1.GetUserResponse.RolesEntry
+	(*BatchResponse_Item)(nil),         // 55: lkactor.v1.BatchResponse.Item
+	(*durationpb.Duration)(nil),        // 56: google.protobuf.Duration
+	(*Lease)(nil),                      // 57: lkactor.v1.Lease
+	(AcquireStatus)(0),                 // 58: lkactor.v1.AcquireStatus
+	(Mode)(0),                          // 59: lkactor.v1.Mode
+	(*Holder)(nil),                     // 60: lkactor.v1.Holder
+	(*MinHold)(nil),                    // 61: lkactor.v1.MinHold
+	(*WaitEdge)(nil),                   // 62: lkactor.v1.WaitEdge
+	(*Lock)(nil),                       // 63: lkactor.v1.Lock
+	(*Interval)(nil),                   // 64: lkactor.v1.Interval
+	(*Session)(nil),                    // 65: lkactor.v1.Session
+	(*Event)(nil),                      // 66: lkactor.v1.Event
+	(*SessionInfo)(nil),                // 67: lkactor.v1.SessionInfo
+	(*RevokeRequest)(nil),              // 68: lkactor.v1.RevokeRequest
+	(*RevokeSessionRequest)(nil),       // 69: lkactor.v1.RevokeSessionRequest
+	(*Error)(nil),                      // 70: lkactor.v1.Error
+	(*RevokeResponse)(nil),             // 71: lkactor.v1.RevokeResponse
+	(*RevokeSessionResponse)(nil),      // 72: lkactor.v1.RevokeSessionResponse
+	(*Waiter)(nil),                     // 73: lkactor.v1.Waiter
 }
 var file_lkactor_v1_lock_proto_depIdxs = []int32{
-	54,  // 0: lkactor.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
-	46,  // 1: lkactor.v1.OpenSessionRequest.metadata:type_name -> lkactor.v1.OpenSessionRequest.MetadataEntry
-	54,  // 2: lkactor.v1.KeepAliveRequest.ttl:type_name -> google.protobuf.Duration
-	55,  // 3: lkactor.v1.KeepAliveResponse.leases:type_name -> lkactor.v1.Lease
-	56,  // 4: lkactor.v1.KeepAliveResponse.last_status:type_name -> lkactor.v1.AcquireStatus
-	55,  // 5: lkactor.v1.CloseSessionResponse.leases:type_name -> lkactor.v1.Lease
-	57,  // 6: lkactor.v1.AcquireRequest.mode:type_name -> lkactor.v1.Mode
-	54,  // 7: lkactor.v1.AcquireRequest.ttl:type_name -> google.protobuf.Duration
-	54,  // 8: lkactor.v1.AcquireRequest.min_hold:type_name -> google.protobuf.Duration
-	54,  // 9: lkactor.v1.AcquireRequest.poll_timeout:type_name -> google.protobuf.Duration
-	56,  // 10: lkactor.v1.AcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
-	55,  // 11: lkactor.v1.AcquireResponse.lease:type_name -> lkactor.v1.Lease
-	58,  // 12: lkactor.v1.AcquireResponse.holders:type_name -> lkactor.v1.Holder
-	59,  // 13: lkactor.v1.AcquireResponse.min_hold:type_name -> lkactor.v1.MinHold
-	60,  // 14: lkactor.v1.AcquireResponse.cycle:type_name -> lkactor.v1.WaitEdge
-	56,  // 15: lkactor.v1.CancelAcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
-	54,  // 16: lkactor.v1.RenewRequest.ttl:type_name -> google.protobuf.Duration
-	55,  // 17: lkactor.v1.RenewResponse.lease:type_name -> lkactor.v1.Lease
-	61,  // 18: lkactor.v1.GetLockResponse.lock:type_name -> lkactor.v1.Lock
-	62,  // 19: lkactor.v1.GetLockResponse.timeline:type_name -> lkactor.v1.Interval
-	63,  // 20: lkactor.v1.GetSessionResponse.session:type_name -> lkactor.v1.Session
-	61,  // 21: lkactor.v1.GetSessionResponse.contended:type_name -> lkactor.v1.Lock
-	47,  // 22: lkactor.v1.GetSessionResponse.blocked:type_name -> lkactor.v1.GetSessionResponse.Blocked
-	61,  // 23: lkactor.v1.ListLocksResponse.locks:type_name -> lkactor.v1.Lock
+	56,  // 0: lkactor.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
+	48,  // 1: lkactor.v1.OpenSessionRequest.metadata:type_name -> lkactor.v1.OpenSessionRequest.MetadataEntry
+	56,  // 2: lkactor.v1.KeepAliveRequest.ttl:type_name -> google.protobuf.Duration
+	57,  // 3: lkactor.v1.KeepAliveResponse.leases:type_name -> lkactor.v1.Lease
+	58,  // 4: lkactor.v1.KeepAliveResponse.last_status:type_name -> lkactor.v1.AcquireStatus
+	57,  // 5: lkactor.v1.CloseSessionResponse.leases:type_name -> lkactor.v1.Lease
+	59,  // 6: lkactor.v1.AcquireRequest.mode:type_name -> lkactor.v1.Mode
+	56,  // 7: lkactor.v1.AcquireRequest.ttl:type_name -> google.protobuf.Duration
+	56,  // 8: lkactor.v1.AcquireRequest.min_hold:type_name -> google.protobuf.Duration
+	56,  // 9: lkactor.v1.AcquireRequest.poll_timeout:type_name -> google.protobuf.Duration
+	58,  // 10: lkactor.v1.AcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
+	57,  // 11: lkactor.v1.AcquireResponse.lease:type_name -> lkactor.v1.Lease
+	60,  // 12: lkactor.v1.AcquireResponse.holders:type_name -> lkactor.v1.Holder
+	61,  // 13: lkactor.v1.AcquireResponse.min_hold:type_name -> lkactor.v1.MinHold
+	62,  // 14: lkactor.v1.AcquireResponse.cycle:type_name -> lkactor.v1.WaitEdge
+	58,  // 15: lkactor.v1.CancelAcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
+	56,  // 16: lkactor.v1.RenewRequest.ttl:type_name -> google.protobuf.Duration
+	57,  // 17: lkactor.v1.RenewResponse.lease:type_name -> lkactor.v1.Lease
+	63,  // 18: lkactor.v1.GetLockResponse.lock:type_name -> lkactor.v1.Lock
+	64,  // 19: lkactor.v1.GetLockResponse.timeline:type_name -> lkactor.v1.Interval
+	65,  // 20: lkactor.v1.GetSessionResponse.session:type_name -> lkactor.v1.Session
+	63,  // 21: lkactor.v1.GetSessionResponse.contended:type_name -> lkactor.v1.Lock
+	49,  // 22: lkactor.v1.GetSessionResponse.blocked:type_name -> lkactor.v1.GetSessionResponse.Blocked
+	63,  // 23: lkactor.v1.ListLocksResponse.locks:type_name -> lkactor.v1.Lock
 	0,   // 24: lkactor.v1.ListSessionsRequest.state:type_name -> lkactor.v1.ListSessionsRequest.State
-	63,  // 25: lkactor.v1.ListSessionsResponse.sessions:type_name -> lkactor.v1.Session
-	48,  // 26: lkactor.v1.GetWaitChainResponse.links:type_name -> lkactor.v1.GetWaitChainResponse.Link
-	54,  // 27: lkactor.v1.ListEventsRequest.poll_timeout:type_name -> google.protobuf.Duration
-	64,  // 28: lkactor.v1.ListEventsResponse.events:type_name -> lkactor.v1.Event
-	64,  // 29: lkactor.v1.ListProblemsResponse.deadlocks:type_name -> lkactor.v1.Event
-	64,  // 30: lkactor.v1.ListProblemsResponse.expiries:type_name -> lkactor.v1.Event
-	64,  // 31: lkactor.v1.ListProblemsResponse.rejected_writes:type_name -> lkactor.v1.Event
-	35,  // 32: lkactor.v1.ListProblemsResponse.refusing_leases:type_name -> lkactor.v1.RefusingLease
-	64,  // 33: lkactor.v1.ListProblemsResponse.revocations:type_name -> lkactor.v1.Event
-	65,  // 34: lkactor.v1.RefusingLease.session:type_name -> lkactor.v1.SessionInfo
-	54,  // 35: lkactor.v1.RefusingLease.held_for:type_name -> google.protobuf.Duration
-	54,  // 36: lkactor.v1.RefusingLease.refused_ago:type_name -> google.protobuf.Duration
-	49,  // 37: lkactor.v1.GetStatsResponse.totals:type_name -> lkactor.v1.GetStatsResponse.Totals
-	50,  // 38: lkactor.v1.GetStatsResponse.samples:type_name -> lkactor.v1.GetStatsResponse.Sample
-	54,  // 39: lkactor.v1.GetStatsResponse.sample_period:type_name -> google.protobuf.Duration
-	51,  // 40: lkactor.v1.GetStatsResponse.blockers:type_name -> lkactor.v1.GetStatsResponse.Blocker
-	51,  // 41: lkactor.v1.GetStatsResponse.roots:type_name -> lkactor.v1.GetStatsResponse.Blocker
-	52,  // 42: lkactor.v1.GetUserResponse.roles:type_name -> lkactor.v1.GetUserResponse.RolesEntry
-	54,  // 43: lkactor.v1.GetUserResponse.max_ttl:type_name -> google.protobuf.Duration
-	64,  // 44: lkactor.v1.WatchResponse.events:type_name -> lkactor.v1.Event
-	44,  // 45: lkactor.v1.BatchRequest.requests:type_name -> lkactor.v1.Request
-	53,  // 46: lkactor.v1.BatchResponse.items:type_name -> lkactor.v1.BatchResponse.Item
+	65,  // 25: lkactor.v1.ListSessionsResponse.sessions:type_name -> lkactor.v1.Session
+	50,  // 26: lkactor.v1.GetWaitChainResponse.links:type_name -> lkactor.v1.GetWaitChainResponse.Link
+	56,  // 27: lkactor.v1.ListEventsRequest.poll_timeout:type_name -> google.protobuf.Duration
+	66,  // 28: lkactor.v1.ListEventsResponse.events:type_name -> lkactor.v1.Event
+	66,  // 29: lkactor.v1.ListProblemsResponse.deadlocks:type_name -> lkactor.v1.Event
+	66,  // 30: lkactor.v1.ListProblemsResponse.expiries:type_name -> lkactor.v1.Event
+	66,  // 31: lkactor.v1.ListProblemsResponse.rejected_writes:type_name -> lkactor.v1.Event
+	37,  // 32: lkactor.v1.ListProblemsResponse.refusing_leases:type_name -> lkactor.v1.RefusingLease
+	66,  // 33: lkactor.v1.ListProblemsResponse.revocations:type_name -> lkactor.v1.Event
+	67,  // 34: lkactor.v1.RefusingLease.session:type_name -> lkactor.v1.SessionInfo
+	56,  // 35: lkactor.v1.RefusingLease.held_for:type_name -> google.protobuf.Duration
+	56,  // 36: lkactor.v1.RefusingLease.refused_ago:type_name -> google.protobuf.Duration
+	51,  // 37: lkactor.v1.GetStatsResponse.totals:type_name -> lkactor.v1.GetStatsResponse.Totals
+	52,  // 38: lkactor.v1.GetStatsResponse.samples:type_name -> lkactor.v1.GetStatsResponse.Sample
+	56,  // 39: lkactor.v1.GetStatsResponse.sample_period:type_name -> google.protobuf.Duration
+	53,  // 40: lkactor.v1.GetStatsResponse.blockers:type_name -> lkactor.v1.GetStatsResponse.Blocker
+	53,  // 41: lkactor.v1.GetStatsResponse.roots:type_name -> lkactor.v1.GetStatsResponse.Blocker
+	54,  // 42: lkactor.v1.GetUserResponse.roles:type_name -> lkactor.v1.GetUserResponse.RolesEntry
+	56,  // 43: lkactor.v1.GetUserResponse.max_ttl:type_name -> google.protobuf.Duration
+	66,  // 44: lkactor.v1.WatchResponse.events:type_name -> lkactor.v1.Event
+	46,  // 45: lkactor.v1.BatchRequest.requests:type_name -> lkactor.v1.Request
+	55,  // 46: lkactor.v1.BatchResponse.items:type_name -> lkactor.v1.BatchResponse.Item
 	1,   // 47: lkactor.v1.Request.open_session:type_name -> lkactor.v1.OpenSessionRequest
 	3,   // 48: lkactor.v1.Request.keep_alive:type_name -> lkactor.v1.KeepAliveRequest
 	5,   // 49: lkactor.v1.Request.close_session:type_name -> lkactor.v1.CloseSessionRequest
@@ -4445,100 +4632,104 @@ var file_lkactor_v1_lock_proto_depIdxs = []int32{
 	9,   // 51: lkactor.v1.Request.cancel_acquire:type_name -> lkactor.v1.CancelAcquireRequest
 	11,  // 52: lkactor.v1.Request.renew:type_name -> lkactor.v1.RenewRequest
 	13,  // 53: lkactor.v1.Request.release:type_name -> lkactor.v1.ReleaseRequest
-	15,  // 54: lkactor.v1.Request.write:type_name -> lkactor.v1.WriteRequest
-	17,  // 55: lkactor.v1.Request.delete:type_name -> lkactor.v1.DeleteRequest
-	66,  // 56: lkactor.v1.Request.revoke:type_name -> lkactor.v1.RevokeRequest
-	67,  // 57: lkactor.v1.Request.revoke_session:type_name -> lkactor.v1.RevokeSessionRequest
-	19,  // 58: lkactor.v1.Request.read:type_name -> lkactor.v1.ReadRequest
-	21,  // 59: lkactor.v1.Request.get_lock:type_name -> lkactor.v1.GetLockRequest
-	23,  // 60: lkactor.v1.Request.get_session:type_name -> lkactor.v1.GetSessionRequest
-	25,  // 61: lkactor.v1.Request.list_locks:type_name -> lkactor.v1.ListLocksRequest
-	27,  // 62: lkactor.v1.Request.list_sessions:type_name -> lkactor.v1.ListSessionsRequest
-	29,  // 63: lkactor.v1.Request.get_wait_chain:type_name -> lkactor.v1.GetWaitChainRequest
-	31,  // 64: lkactor.v1.Request.list_events:type_name -> lkactor.v1.ListEventsRequest
-	33,  // 65: lkactor.v1.Request.list_problems:type_name -> lkactor.v1.ListProblemsRequest
-	36,  // 66: lkactor.v1.Request.get_stats:type_name -> lkactor.v1.GetStatsRequest
-	68,  // 67: lkactor.v1.Response.error:type_name -> lkactor.v1.Error
-	2,   // 68: lkactor.v1.Response.open_session:type_name -> lkactor.v1.OpenSessionResponse
-	4,   // 69: lkactor.v1.Response.keep_alive:type_name -> lkactor.v1.KeepAliveResponse
-	6,   // 70: lkactor.v1.Response.close_session:type_name -> lkactor.v1.CloseSessionResponse
-	8,   // 71: lkactor.v1.Response.acquire:type_name -> lkactor.v1.AcquireResponse
-	10,  // 72: lkactor.v1.Response.cancel_acquire:type_name -> lkactor.v1.CancelAcquireResponse
-	12,  // 73: lkactor.v1.Response.renew:type_name -> lkactor.v1.RenewResponse
-	14,  // 74: lkactor.v1.Response.release:type_name -> lkactor.v1.ReleaseResponse
-	16,  // 75: lkactor.v1.Response.write:type_name -> lkactor.v1.WriteResponse
-	18,  // 76: lkactor.v1.Response.delete:type_name -> lkactor.v1.DeleteResponse
-	69,  // 77: lkactor.v1.Response.revoke:type_name -> lkactor.v1.RevokeResponse
-	70,  // 78: lkactor.v1.Response.revoke_session:type_name -> lkactor.v1.RevokeSessionResponse
-	20,  // 79: lkactor.v1.Response.read:type_name -> lkactor.v1.ReadResponse
-	22,  // 80: lkactor.v1.Response.get_lock:type_name -> lkactor.v1.GetLockResponse
-	24,  // 81: lkactor.v1.Response.get_session:type_name -> lkactor.v1.GetSessionResponse
-	26,  // 82: lkactor.v1.Response.list_locks:type_name -> lkactor.v1.ListLocksResponse
-	28,  // 83: lkactor.v1.Response.list_sessions:type_name -> lkactor.v1.ListSessionsResponse
-	30,  // 84: lkactor.v1.Response.get_wait_chain:type_name -> lkactor.v1.GetWaitChainResponse
-	32,  // 85: lkactor.v1.Response.list_events:type_name -> lkactor.v1.ListEventsResponse
-	34,  // 86: lkactor.v1.Response.list_problems:type_name -> lkactor.v1.ListProblemsResponse
-	37,  // 87: lkactor.v1.Response.get_stats:type_name -> lkactor.v1.GetStatsResponse
-	71,  // 88: lkactor.v1.GetSessionResponse.Blocked.waiter:type_name -> lkactor.v1.Waiter
-	65,  // 89: lkactor.v1.GetSessionResponse.Blocked.holder:type_name -> lkactor.v1.SessionInfo
-	71,  // 90: lkactor.v1.GetWaitChainResponse.Link.waiter:type_name -> lkactor.v1.Waiter
-	61,  // 91: lkactor.v1.GetWaitChainResponse.Link.lock:type_name -> lkactor.v1.Lock
-	54,  // 92: lkactor.v1.GetStatsResponse.Totals.longest_wait:type_name -> google.protobuf.Duration
-	54,  // 93: lkactor.v1.GetStatsResponse.Sample.mean_wait:type_name -> google.protobuf.Duration
-	54,  // 94: lkactor.v1.GetStatsResponse.Sample.max_wait:type_name -> google.protobuf.Duration
-	58,  // 95: lkactor.v1.GetStatsResponse.Blocker.holder:type_name -> lkactor.v1.Holder
-	54,  // 96: lkactor.v1.GetStatsResponse.Blocker.longest_wait:type_name -> google.protobuf.Duration
-	65,  // 97: lkactor.v1.GetStatsResponse.Blocker.chain_start:type_name -> lkactor.v1.SessionInfo
-	59,  // 98: lkactor.v1.GetStatsResponse.Blocker.min_hold:type_name -> lkactor.v1.MinHold
-	54,  // 99: lkactor.v1.GetStatsResponse.Blocker.longest_wait_behind:type_name -> google.protobuf.Duration
-	45,  // 100: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
-	1,   // 101: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
-	3,   // 102: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
-	5,   // 103: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
-	7,   // 104: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
-	9,   // 105: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
-	11,  // 106: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
-	13,  // 107: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
-	15,  // 108: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
-	17,  // 109: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
-	19,  // 110: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
-	21,  // 111: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
-	23,  // 112: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
-	25,  // 113: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
-	27,  // 114: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
-	29,  // 115: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
-	31,  // 116: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
-	33,  // 117: lkactor.v1.LockService.ListProblems:input_type -> lkactor.v1.ListProblemsRequest
-	36,  // 118: lkactor.v1.LockService.GetStats:input_type -> lkactor.v1.GetStatsRequest
-	38,  // 119: lkactor.v1.LockService.GetUser:input_type -> lkactor.v1.GetUserRequest
-	40,  // 120: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
-	42,  // 121: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
-	2,   // 122: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
-	4,   // 123: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
-	6,   // 124: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
-	8,   // 125: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
-	10,  // 126: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
-	12,  // 127: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
-	14,  // 128: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
-	16,  // 129: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
-	18,  // 130: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
-	20,  // 131: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
-	22,  // 132: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
-	24,  // 133: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
-	26,  // 134: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
-	28,  // 135: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
-	30,  // 136: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
-	32,  // 137: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
-	34,  // 138: lkactor.v1.LockService.ListProblems:output_type -> lkactor.v1.ListProblemsResponse
-	37,  // 139: lkactor.v1.LockService.GetStats:output_type -> lkactor.v1.GetStatsResponse
-	39,  // 140: lkactor.v1.LockService.GetUser:output_type -> lkactor.v1.GetUserResponse
-	41,  // 141: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
-	43,  // 142: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
-	122, // [122:143] is the sub-list for method output_type
-	101, // [101:122] is the sub-list for method input_type
-	101, // [101:101] is the sub-list for extension type_name
-	101, // [101:101] is the sub-list for extension extendee
-	0,   // [0:101] is the sub-list for field type_name
+	17,  // 54: lkactor.v1.Request.write:type_name -> lkactor.v1.WriteRequest
+	19,  // 55: lkactor.v1.Request.delete:type_name -> lkactor.v1.DeleteRequest
+	68,  // 56: lkactor.v1.Request.revoke:type_name -> lkactor.v1.RevokeRequest
+	69,  // 57: lkactor.v1.Request.revoke_session:type_name -> lkactor.v1.RevokeSessionRequest
+	21,  // 58: lkactor.v1.Request.read:type_name -> lkactor.v1.ReadRequest
+	23,  // 59: lkactor.v1.Request.get_lock:type_name -> lkactor.v1.GetLockRequest
+	25,  // 60: lkactor.v1.Request.get_session:type_name -> lkactor.v1.GetSessionRequest
+	27,  // 61: lkactor.v1.Request.list_locks:type_name -> lkactor.v1.ListLocksRequest
+	29,  // 62: lkactor.v1.Request.list_sessions:type_name -> lkactor.v1.ListSessionsRequest
+	31,  // 63: lkactor.v1.Request.get_wait_chain:type_name -> lkactor.v1.GetWaitChainRequest
+	33,  // 64: lkactor.v1.Request.list_events:type_name -> lkactor.v1.ListEventsRequest
+	35,  // 65: lkactor.v1.Request.list_problems:type_name -> lkactor.v1.ListProblemsRequest
+	38,  // 66: lkactor.v1.Request.get_stats:type_name -> lkactor.v1.GetStatsRequest
+	15,  // 67: lkactor.v1.Request.mark_done:type_name -> lkactor.v1.MarkDoneRequest
+	70,  // 68: lkactor.v1.Response.error:type_name -> lkactor.v1.Error
+	2,   // 69: lkactor.v1.Response.open_session:type_name -> lkactor.v1.OpenSessionResponse
+	4,   // 70: lkactor.v1.Response.keep_alive:type_name -> lkactor.v1.KeepAliveResponse
+	6,   // 71: lkactor.v1.Response.close_session:type_name -> lkactor.v1.CloseSessionResponse
+	8,   // 72: lkactor.v1.Response.acquire:type_name -> lkactor.v1.AcquireResponse
+	10,  // 73: lkactor.v1.Response.cancel_acquire:type_name -> lkactor.v1.CancelAcquireResponse
+	12,  // 74: lkactor.v1.Response.renew:type_name -> lkactor.v1.RenewResponse
+	14,  // 75: lkactor.v1.Response.release:type_name -> lkactor.v1.ReleaseResponse
+	18,  // 76: lkactor.v1.Response.write:type_name -> lkactor.v1.WriteResponse
+	20,  // 77: lkactor.v1.Response.delete:type_name -> lkactor.v1.DeleteResponse
+	71,  // 78: lkactor.v1.Response.revoke:type_name -> lkactor.v1.RevokeResponse
+	72,  // 79: lkactor.v1.Response.revoke_session:type_name -> lkactor.v1.RevokeSessionResponse
+	22,  // 80: lkactor.v1.Response.read:type_name -> lkactor.v1.ReadResponse
+	24,  // 81: lkactor.v1.Response.get_lock:type_name -> lkactor.v1.GetLockResponse
+	26,  // 82: lkactor.v1.Response.get_session:type_name -> lkactor.v1.GetSessionResponse
+	28,  // 83: lkactor.v1.Response.list_locks:type_name -> lkactor.v1.ListLocksResponse
+	30,  // 84: lkactor.v1.Response.list_sessions:type_name -> lkactor.v1.ListSessionsResponse
+	32,  // 85: lkactor.v1.Response.get_wait_chain:type_name -> lkactor.v1.GetWaitChainResponse
+	34,  // 86: lkactor.v1.Response.list_events:type_name -> lkactor.v1.ListEventsResponse
+	36,  // 87: lkactor.v1.Response.list_problems:type_name -> lkactor.v1.ListProblemsResponse
+	39,  // 88: lkactor.v1.Response.get_stats:type_name -> lkactor.v1.GetStatsResponse
+	16,  // 89: lkactor.v1.Response.mark_done:type_name -> lkactor.v1.MarkDoneResponse
+	73,  // 90: lkactor.v1.GetSessionResponse.Blocked.waiter:type_name -> lkactor.v1.Waiter
+	67,  // 91: lkactor.v1.GetSessionResponse.Blocked.holder:type_name -> lkactor.v1.SessionInfo
+	73,  // 92: lkactor.v1.GetWaitChainResponse.Link.waiter:type_name -> lkactor.v1.Waiter
+	63,  // 93: lkactor.v1.GetWaitChainResponse.Link.lock:type_name -> lkactor.v1.Lock
+	56,  // 94: lkactor.v1.GetStatsResponse.Totals.longest_wait:type_name -> google.protobuf.Duration
+	56,  // 95: lkactor.v1.GetStatsResponse.Sample.mean_wait:type_name -> google.protobuf.Duration
+	56,  // 96: lkactor.v1.GetStatsResponse.Sample.max_wait:type_name -> google.protobuf.Duration
+	60,  // 97: lkactor.v1.GetStatsResponse.Blocker.holder:type_name -> lkactor.v1.Holder
+	56,  // 98: lkactor.v1.GetStatsResponse.Blocker.longest_wait:type_name -> google.protobuf.Duration
+	67,  // 99: lkactor.v1.GetStatsResponse.Blocker.chain_start:type_name -> lkactor.v1.SessionInfo
+	61,  // 100: lkactor.v1.GetStatsResponse.Blocker.min_hold:type_name -> lkactor.v1.MinHold
+	56,  // 101: lkactor.v1.GetStatsResponse.Blocker.longest_wait_behind:type_name -> google.protobuf.Duration
+	47,  // 102: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
+	1,   // 103: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
+	3,   // 104: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
+	5,   // 105: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
+	7,   // 106: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
+	9,   // 107: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
+	11,  // 108: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
+	13,  // 109: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
+	15,  // 110: lkactor.v1.LockService.MarkDone:input_type -> lkactor.v1.MarkDoneRequest
+	17,  // 111: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
+	19,  // 112: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
+	21,  // 113: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
+	23,  // 114: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
+	25,  // 115: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
+	27,  // 116: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
+	29,  // 117: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
+	31,  // 118: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
+	33,  // 119: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
+	35,  // 120: lkactor.v1.LockService.ListProblems:input_type -> lkactor.v1.ListProblemsRequest
+	38,  // 121: lkactor.v1.LockService.GetStats:input_type -> lkactor.v1.GetStatsRequest
+	40,  // 122: lkactor.v1.LockService.GetUser:input_type -> lkactor.v1.GetUserRequest
+	42,  // 123: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
+	44,  // 124: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
+	2,   // 125: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
+	4,   // 126: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
+	6,   // 127: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
+	8,   // 128: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
+	10,  // 129: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
+	12,  // 130: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
+	14,  // 131: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
+	16,  // 132: lkactor.v1.LockService.MarkDone:output_type -> lkactor.v1.MarkDoneResponse
+	18,  // 133: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
+	20,  // 134: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
+	22,  // 135: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
+	24,  // 136: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
+	26,  // 137: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
+	28,  // 138: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
+	30,  // 139: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
+	32,  // 140: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
+	34,  // 141: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
+	36,  // 142: lkactor.v1.LockService.ListProblems:output_type -> lkactor.v1.ListProblemsResponse
+	39,  // 143: lkactor.v1.LockService.GetStats:output_type -> lkactor.v1.GetStatsResponse
+	41,  // 144: lkactor.v1.LockService.GetUser:output_type -> lkactor.v1.GetUserResponse
+	43,  // 145: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
+	45,  // 146: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
+	125, // [125:147] is the sub-list for method output_type
+	103, // [103:125] is the sub-list for method input_type
+	103, // [103:103] is the sub-list for extension type_name
+	103, // [103:103] is the sub-list for extension extendee
+	0,   // [0:103] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_lock_proto_init() }
@@ -4548,10 +4739,10 @@ func file_lkactor_v1_lock_proto_init() {
 	}
 	file_lkactor_v1_admin_proto_init()
 	file_lkactor_v1_types_proto_init()
-	file_lkactor_v1_lock_proto_msgTypes[19].OneofWrappers = []any{}
-	file_lkactor_v1_lock_proto_msgTypes[30].OneofWrappers = []any{}
-	file_lkactor_v1_lock_proto_msgTypes[39].OneofWrappers = []any{}
-	file_lkactor_v1_lock_proto_msgTypes[43].OneofWrappers = []any{
+	file_lkactor_v1_lock_proto_msgTypes[21].OneofWrappers = []any{}
+	file_lkactor_v1_lock_proto_msgTypes[32].OneofWrappers = []any{}
+	file_lkactor_v1_lock_proto_msgTypes[41].OneofWrappers = []any{}
+	file_lkactor_v1_lock_proto_msgTypes[45].OneofWrappers = []any{
 		(*Request_OpenSession)(nil),
 		(*Request_KeepAlive)(nil),
 		(*Request_CloseSession)(nil),
@@ -4572,8 +4763,9 @@ func file_lkactor_v1_lock_proto_init() {
 		(*Request_ListEvents)(nil),
 		(*Request_ListProblems)(nil),
 		(*Request_GetStats)(nil),
+		(*Request_MarkDone)(nil),
 	}
-	file_lkactor_v1_lock_proto_msgTypes[44].OneofWrappers = []any{
+	file_lkactor_v1_lock_proto_msgTypes[46].OneofWrappers = []any{
 		(*Response_Error)(nil),
 		(*Response_OpenSession)(nil),
 		(*Response_KeepAlive)(nil),
@@ -4595,6 +4787,7 @@ func file_lkactor_v1_lock_proto_init() {
 		(*Response_ListEvents)(nil),
 		(*Response_ListProblems)(nil),
 		(*Response_GetStats)(nil),
+		(*Response_MarkDone)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -4602,7 +4795,7 @@ func file_lkactor_v1_lock_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lkactor_v1_lock_proto_rawDesc), len(file_lkactor_v1_lock_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   53,
+			NumMessages:   55,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

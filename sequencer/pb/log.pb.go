@@ -592,6 +592,8 @@ type AcquireOptions struct {
 	MaxQueue      uint32                 `protobuf:"varint,4,opt,name=max_queue,json=maxQueue,proto3" json:"max_queue,omitempty"`
 	MinHold       int64                  `protobuf:"varint,5,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
 	Limit         uint32                 `protobuf:"varint,6,opt,name=limit,proto3" json:"limit,omitempty"`
+	Latest        int64                  `protobuf:"varint,7,opt,name=latest,proto3" json:"latest,omitempty"`
+	Once          string                 `protobuf:"bytes,8,opt,name=once,proto3" json:"once,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -668,6 +670,20 @@ func (x *AcquireOptions) GetLimit() uint32 {
 	return 0
 }
 
+func (x *AcquireOptions) GetLatest() int64 {
+	if x != nil {
+		return x.Latest
+	}
+	return 0
+}
+
+func (x *AcquireOptions) GetOnce() string {
+	if x != nil {
+		return x.Once
+	}
+	return ""
+}
+
 // LockState is a lock with its leases, queue and stored values.
 type LockState struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -680,7 +696,8 @@ type LockState struct {
 	MinHold *LockState_MinHold `protobuf:"bytes,6,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
 	// When the lock was last used. Idle locks are dropped in this order (E4).
 	LastUsed int64 `protobuf:"varint,7,opt,name=last_used,json=lastUsed,proto3" json:"last_used,omitempty"`
-	// The user against whose quota the values count: the last one who wrote.
+	// The user against whose quota the values count: the last one who wrote, or else the one who
+	// caused the first record (N14).
 	StoredBy      string `protobuf:"bytes,8,opt,name=stored_by,json=storedBy,proto3" json:"stored_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1087,14 +1104,16 @@ const file_lkactor_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"last_token\x18\b \x01(\x03R\tlastToken\x123\n" +
 	"\n" +
-	"last_cycle\x18\t \x03(\v2\x14.lkactor.v1.WaitEdgeR\tlastCycle\"\xaf\x01\n" +
+	"last_cycle\x18\t \x03(\v2\x14.lkactor.v1.WaitEdgeR\tlastCycle\"\xdb\x01\n" +
 	"\x0eAcquireOptions\x12$\n" +
 	"\x04mode\x18\x01 \x01(\x0e2\x10.lkactor.v1.ModeR\x04mode\x12\x10\n" +
 	"\x03ttl\x18\x02 \x01(\x03R\x03ttl\x12\x17\n" +
 	"\ano_wait\x18\x03 \x01(\bR\x06noWait\x12\x1b\n" +
 	"\tmax_queue\x18\x04 \x01(\rR\bmaxQueue\x12\x19\n" +
 	"\bmin_hold\x18\x05 \x01(\x03R\aminHold\x12\x14\n" +
-	"\x05limit\x18\x06 \x01(\rR\x05limit\"\xc9\x05\n" +
+	"\x05limit\x18\x06 \x01(\rR\x05limit\x12\x16\n" +
+	"\x06latest\x18\a \x01(\x03R\x06latest\x12\x12\n" +
+	"\x04once\x18\b \x01(\tR\x04once\"\xc9\x05\n" +
 	"\tLockState\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +

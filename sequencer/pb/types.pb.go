@@ -82,7 +82,7 @@ const (
 	AcquireStatus_ACQUIRE_STATUS_UNSPECIFIED AcquireStatus = 0
 	// The session holds the lease.
 	AcquireStatus_ACQUIRE_STATUS_GRANTED AcquireStatus = 1
-	// The request is waiting. This changes to GRANTED, DEADLOCK or CANCELED.
+	// The request is waiting. This changes to GRANTED, DEADLOCK, CANCELED, REPLACED or DONE.
 	AcquireStatus_ACQUIRE_STATUS_QUEUED AcquireStatus = 2
 	// no_wait or max_queue prevented the request from being queued.
 	AcquireStatus_ACQUIRE_STATUS_LOCKED AcquireStatus = 3
@@ -94,6 +94,10 @@ const (
 	AcquireStatus_ACQUIRE_STATUS_CANCELED AcquireStatus = 6
 	// The request was granted, and that lease has since ended.
 	AcquireStatus_ACQUIRE_STATUS_ENDED AcquireStatus = 7
+	// A higher version was queued or recorded (N13).
+	AcquireStatus_ACQUIRE_STATUS_REPLACED AcquireStatus = 8
+	// The work has already succeeded for the request's value (N14).
+	AcquireStatus_ACQUIRE_STATUS_DONE AcquireStatus = 9
 )
 
 // Enum value maps for AcquireStatus.
@@ -107,6 +111,8 @@ var (
 		5: "ACQUIRE_STATUS_DEADLOCK",
 		6: "ACQUIRE_STATUS_CANCELED",
 		7: "ACQUIRE_STATUS_ENDED",
+		8: "ACQUIRE_STATUS_REPLACED",
+		9: "ACQUIRE_STATUS_DONE",
 	}
 	AcquireStatus_value = map[string]int32{
 		"ACQUIRE_STATUS_UNSPECIFIED":  0,
@@ -117,6 +123,8 @@ var (
 		"ACQUIRE_STATUS_DEADLOCK":     5,
 		"ACQUIRE_STATUS_CANCELED":     6,
 		"ACQUIRE_STATUS_ENDED":        7,
+		"ACQUIRE_STATUS_REPLACED":     8,
+		"ACQUIRE_STATUS_DONE":         9,
 	}
 )
 
@@ -152,7 +160,8 @@ type EventType int32
 
 const (
 	EventType_EVENT_TYPE_UNSPECIFIED EventType = 0
-	// A request joined a queue.
+	// A request joined a queue. If the event has a cause, the request never waited, and the next
+	// event withdraws it (N13, N14).
 	EventType_EVENT_TYPE_QUEUED  EventType = 1
 	EventType_EVENT_TYPE_GRANTED EventType = 2
 	// Renew moved a lease's own deadline. Keepalives cause no events.
@@ -166,11 +175,11 @@ const (
 	EventType_EVENT_TYPE_MIN_HOLD_ENDED   EventType = 8
 	// The session was chosen as a deadlock victim while it waited for the lock.
 	EventType_EVENT_TYPE_DEADLOCK EventType = 9
-	// The store rejected a Write or Delete with a stale token (F1).
+	// The store rejected a Write, Delete or MarkDone with a stale token (F1).
 	EventType_EVENT_TYPE_WRITE_REJECTED EventType = 10
 	EventType_EVENT_TYPE_SESSION_OPENED EventType = 11
 	EventType_EVENT_TYPE_SESSION_ENDED  EventType = 12
-	// The store accepted a Write or Delete.
+	// The store accepted a Write, Delete or MarkDone.
 	EventType_EVENT_TYPE_WRITE_ACCEPTED EventType = 13
 	// An acquire got ACQUIRE_STATUS_LOCKED.
 	EventType_EVENT_TYPE_REFUSED EventType = 14
@@ -276,6 +285,10 @@ const (
 	Cause_CAUSE_DEADLOCK_VICTIM Cause = 5
 	Cause_CAUSE_SESSION_EXPIRED Cause = 6
 	Cause_CAUSE_SESSION_CLOSED  Cause = 7
+	// A higher version was queued or recorded (N13).
+	Cause_CAUSE_REPLACED Cause = 8
+	// The work has already succeeded for the request's value (N14).
+	Cause_CAUSE_DONE Cause = 9
 )
 
 // Enum value maps for Cause.
@@ -289,6 +302,8 @@ var (
 		5: "CAUSE_DEADLOCK_VICTIM",
 		6: "CAUSE_SESSION_EXPIRED",
 		7: "CAUSE_SESSION_CLOSED",
+		8: "CAUSE_REPLACED",
+		9: "CAUSE_DONE",
 	}
 	Cause_value = map[string]int32{
 		"CAUSE_UNSPECIFIED":     0,
@@ -299,6 +314,8 @@ var (
 		"CAUSE_DEADLOCK_VICTIM": 5,
 		"CAUSE_SESSION_EXPIRED": 6,
 		"CAUSE_SESSION_CLOSED":  7,
+		"CAUSE_REPLACED":        8,
+		"CAUSE_DONE":            9,
 	}
 )
 
@@ -691,7 +708,10 @@ type Holder struct {
 	// Only in GetLock and GetWaitChain, for a holder of a semaphore: it is itself waiting for this
 	// lock's queue to move, through other sessions. That is not a deadlock, because the queue depends
 	// on the other holders (N11).
-	Circular      bool `protobuf:"varint,4,opt,name=circular,proto3" json:"circular,omitempty"`
+	Circular bool `protobuf:"varint,4,opt,name=circular,proto3" json:"circular,omitempty"`
+	// The version and the value of the request, as in AcquireRequest.
+	Latest        int64  `protobuf:"varint,5,opt,name=latest,proto3" json:"latest,omitempty"`
+	Once          string `protobuf:"bytes,6,opt,name=once,proto3" json:"once,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -754,15 +774,33 @@ func (x *Holder) GetCircular() bool {
 	return false
 }
 
+func (x *Holder) GetLatest() int64 {
+	if x != nil {
+		return x.Latest
+	}
+	return 0
+}
+
+func (x *Holder) GetOnce() string {
+	if x != nil {
+		return x.Once
+	}
+	return ""
+}
+
 // Waiter is a queued request.
 type Waiter struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Session *SessionInfo           `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
 	Mode    Mode                   `protobuf:"varint,2,opt,name=mode,proto3,enum=lkactor.v1.Mode" json:"mode,omitempty"`
 	// 1 is next in line.
-	Position      uint32               `protobuf:"varint,3,opt,name=position,proto3" json:"position,omitempty"`
-	WaitedFor     *durationpb.Duration `protobuf:"bytes,4,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
-	Limit         uint32               `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
+	Position uint32 `protobuf:"varint,3,opt,name=position,proto3" json:"position,omitempty"`
+	// It includes the wait of the requests whose position this one has taken (N13).
+	WaitedFor *durationpb.Duration `protobuf:"bytes,4,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
+	Limit     uint32               `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
+	// The version and the value of the request, as in AcquireRequest.
+	Latest        int64  `protobuf:"varint,6,opt,name=latest,proto3" json:"latest,omitempty"`
+	Once          string `protobuf:"bytes,7,opt,name=once,proto3" json:"once,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -830,6 +868,20 @@ func (x *Waiter) GetLimit() uint32 {
 		return x.Limit
 	}
 	return 0
+}
+
+func (x *Waiter) GetLatest() int64 {
+	if x != nil {
+		return x.Latest
+	}
+	return 0
+}
+
+func (x *Waiter) GetOnce() string {
+	if x != nil {
+		return x.Once
+	}
+	return ""
 }
 
 // MinHold keeps a lock unavailable after its lease has ended (N10).
@@ -1012,7 +1064,12 @@ type Interval struct {
 	// Unset for a wait that ended with a grant.
 	Cause Cause `protobuf:"varint,5,opt,name=cause,proto3,enum=lkactor.v1.Cause" json:"cause,omitempty"`
 	// Set if the lease had been revoked.
-	Revoked       bool `protobuf:"varint,6,opt,name=revoked,proto3" json:"revoked,omitempty"`
+	Revoked bool `protobuf:"varint,6,opt,name=revoked,proto3" json:"revoked,omitempty"`
+	// The version and the value of the request, as in AcquireRequest.
+	Latest int64  `protobuf:"varint,7,opt,name=latest,proto3" json:"latest,omitempty"`
+	Once   string `protobuf:"bytes,8,opt,name=once,proto3" json:"once,omitempty"`
+	// For CAUSE_REPLACED.
+	Successor     *Successor `protobuf:"bytes,9,opt,name=successor,proto3" json:"successor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1089,6 +1146,82 @@ func (x *Interval) GetRevoked() bool {
 	return false
 }
 
+func (x *Interval) GetLatest() int64 {
+	if x != nil {
+		return x.Latest
+	}
+	return 0
+}
+
+func (x *Interval) GetOnce() string {
+	if x != nil {
+		return x.Once
+	}
+	return ""
+}
+
+func (x *Interval) GetSuccessor() *Successor {
+	if x != nil {
+		return x.Successor
+	}
+	return nil
+}
+
+// Successor is the higher version that has replaced a request (N13).
+type Successor struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Latest int64                  `protobuf:"varint,1,opt,name=latest,proto3" json:"latest,omitempty"`
+	// The first session that holds or awaits the lock with that version, with no metadata but its
+	// host. Unset if the version is only recorded.
+	Session       *SessionInfo `protobuf:"bytes,2,opt,name=session,proto3" json:"session,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Successor) Reset() {
+	*x = Successor{}
+	mi := &file_lkactor_v1_types_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Successor) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Successor) ProtoMessage() {}
+
+func (x *Successor) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_types_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Successor.ProtoReflect.Descriptor instead.
+func (*Successor) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *Successor) GetLatest() int64 {
+	if x != nil {
+		return x.Latest
+	}
+	return 0
+}
+
+func (x *Successor) GetSession() *SessionInfo {
+	if x != nil {
+		return x.Session
+	}
+	return nil
+}
+
 // WaitEdge is an edge of the wait-for graph: waiter is queued for lock, and blocker holds that
 // lock (N8). If the user may not see the lock, all three names are "(redacted)".
 type WaitEdge struct {
@@ -1107,7 +1240,7 @@ type WaitEdge struct {
 
 func (x *WaitEdge) Reset() {
 	*x = WaitEdge{}
-	mi := &file_lkactor_v1_types_proto_msgTypes[8]
+	mi := &file_lkactor_v1_types_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1119,7 +1252,7 @@ func (x *WaitEdge) String() string {
 func (*WaitEdge) ProtoMessage() {}
 
 func (x *WaitEdge) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_types_proto_msgTypes[8]
+	mi := &file_lkactor_v1_types_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1132,7 +1265,7 @@ func (x *WaitEdge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitEdge.ProtoReflect.Descriptor instead.
 func (*WaitEdge) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{8}
+	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *WaitEdge) GetWaiter() *SessionInfo {
@@ -1193,6 +1326,15 @@ type Event struct {
 	// Only in ListProblems and the history, for an expiry that an outage of the service caused: the
 	// length of that outage, which may include up to 10 s of idle time before it (A6).
 	Outage *durationpb.Duration `protobuf:"bytes,14,opt,name=outage,proto3" json:"outage,omitempty"`
+	// The version and the value of the lease or request, as in AcquireRequest. The outcome of a
+	// MarkDone has its value.
+	Latest int64  `protobuf:"varint,31,opt,name=latest,proto3" json:"latest,omitempty"`
+	Once   string `protobuf:"bytes,32,opt,name=once,proto3" json:"once,omitempty"`
+	// For EVENT_TYPE_QUEUED without a cause: where the request joined the queue; 1 is next in line.
+	// A repeated event has none.
+	Position uint32 `protobuf:"varint,33,opt,name=position,proto3" json:"position,omitempty"`
+	// For EVENT_TYPE_WITHDRAWN with CAUSE_REPLACED.
+	Successor *Successor `protobuf:"bytes,34,opt,name=successor,proto3" json:"successor,omitempty"`
 	// The number of the command that caused the event. Commands count from 1, alike on all members.
 	// For a gap, it is the last command before it.
 	Command uint64 `protobuf:"varint,15,opt,name=command,proto3" json:"command,omitempty"`
@@ -1230,7 +1372,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_lkactor_v1_types_proto_msgTypes[9]
+	mi := &file_lkactor_v1_types_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1242,7 +1384,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_types_proto_msgTypes[9]
+	mi := &file_lkactor_v1_types_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1255,7 +1397,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{9}
+	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Event) GetRevision() uint64 {
@@ -1352,6 +1494,34 @@ func (x *Event) GetAcceptedToken() int64 {
 func (x *Event) GetOutage() *durationpb.Duration {
 	if x != nil {
 		return x.Outage
+	}
+	return nil
+}
+
+func (x *Event) GetLatest() int64 {
+	if x != nil {
+		return x.Latest
+	}
+	return 0
+}
+
+func (x *Event) GetOnce() string {
+	if x != nil {
+		return x.Once
+	}
+	return ""
+}
+
+func (x *Event) GetPosition() uint32 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
+}
+
+func (x *Event) GetSuccessor() *Successor {
+	if x != nil {
+		return x.Successor
 	}
 	return nil
 }
@@ -1486,7 +1656,7 @@ type Silence struct {
 
 func (x *Silence) Reset() {
 	*x = Silence{}
-	mi := &file_lkactor_v1_types_proto_msgTypes[10]
+	mi := &file_lkactor_v1_types_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1498,7 +1668,7 @@ func (x *Silence) String() string {
 func (*Silence) ProtoMessage() {}
 
 func (x *Silence) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_types_proto_msgTypes[10]
+	mi := &file_lkactor_v1_types_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1511,7 +1681,7 @@ func (x *Silence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Silence.ProtoReflect.Descriptor instead.
 func (*Silence) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{10}
+	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Silence) GetSessionTtl() *durationpb.Duration {
@@ -1578,7 +1748,7 @@ type Error struct {
 
 func (x *Error) Reset() {
 	*x = Error{}
-	mi := &file_lkactor_v1_types_proto_msgTypes[11]
+	mi := &file_lkactor_v1_types_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1590,7 +1760,7 @@ func (x *Error) String() string {
 func (*Error) ProtoMessage() {}
 
 func (x *Error) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_types_proto_msgTypes[11]
+	mi := &file_lkactor_v1_types_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1603,7 +1773,7 @@ func (x *Error) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Error.ProtoReflect.Descriptor instead.
 func (*Error) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{11}
+	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Error) GetReason() Reason {
@@ -1679,19 +1849,23 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\vlease_count\x18\x05 \x01(\rR\n" +
 	"leaseCount\x12\x1f\n" +
 	"\vwaiting_for\x18\x06 \x01(\tR\n" +
-	"waitingFor\"\xb6\x01\n" +
+	"waitingFor\"\xe2\x01\n" +
 	"\x06Holder\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\x12'\n" +
 	"\x05lease\x18\x02 \x01(\v2\x11.lkactor.v1.LeaseR\x05lease\x124\n" +
 	"\bheld_for\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\aheldFor\x12\x1a\n" +
-	"\bcircular\x18\x04 \x01(\bR\bcircular\"\xcd\x01\n" +
+	"\bcircular\x18\x04 \x01(\bR\bcircular\x12\x16\n" +
+	"\x06latest\x18\x05 \x01(\x03R\x06latest\x12\x12\n" +
+	"\x04once\x18\x06 \x01(\tR\x04once\"\xf9\x01\n" +
 	"\x06Waiter\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\x12$\n" +
 	"\x04mode\x18\x02 \x01(\x0e2\x10.lkactor.v1.ModeR\x04mode\x12\x1a\n" +
 	"\bposition\x18\x03 \x01(\rR\bposition\x128\n" +
 	"\n" +
 	"waited_for\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\twaitedFor\x12\x14\n" +
-	"\x05limit\x18\x05 \x01(\rR\x05limit\"\x8b\x01\n" +
+	"\x05limit\x18\x05 \x01(\rR\x05limit\x12\x16\n" +
+	"\x06latest\x18\x06 \x01(\x03R\x06latest\x12\x12\n" +
+	"\x04once\x18\a \x01(\tR\x04once\"\x8b\x01\n" +
 	"\aMinHold\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x03R\x05token\x127\n" +
 	"\tremaining\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\tremaining\x121\n" +
@@ -1705,20 +1879,26 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\bmin_hold\x18\x06 \x01(\v2\x13.lkactor.v1.MinHoldR\aminHold\x12\x1d\n" +
 	"\n" +
 	"last_token\x18\a \x01(\x03R\tlastToken\x12\x14\n" +
-	"\x05limit\x18\b \x01(\rR\x05limit\"\x85\x02\n" +
+	"\x05limit\x18\b \x01(\rR\x05limit\"\xe6\x02\n" +
 	"\bInterval\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x03R\x05token\x125\n" +
 	"\bduration\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\bduration\x126\n" +
 	"\tended_ago\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\bendedAgo\x12'\n" +
 	"\x05cause\x18\x05 \x01(\x0e2\x11.lkactor.v1.CauseR\x05cause\x12\x18\n" +
-	"\arevoked\x18\x06 \x01(\bR\arevoked\"\xbd\x01\n" +
+	"\arevoked\x18\x06 \x01(\bR\arevoked\x12\x16\n" +
+	"\x06latest\x18\a \x01(\x03R\x06latest\x12\x12\n" +
+	"\x04once\x18\b \x01(\tR\x04once\x123\n" +
+	"\tsuccessor\x18\t \x01(\v2\x15.lkactor.v1.SuccessorR\tsuccessor\"V\n" +
+	"\tSuccessor\x12\x16\n" +
+	"\x06latest\x18\x01 \x01(\x03R\x06latest\x121\n" +
+	"\asession\x18\x02 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\"\xbd\x01\n" +
 	"\bWaitEdge\x12/\n" +
 	"\x06waiter\x18\x01 \x01(\v2\x17.lkactor.v1.SessionInfoR\x06waiter\x12\x12\n" +
 	"\x04lock\x18\x02 \x01(\tR\x04lock\x121\n" +
 	"\ablocker\x18\x03 \x01(\v2\x17.lkactor.v1.SessionInfoR\ablocker\x12\x14\n" +
 	"\x05token\x18\x04 \x01(\x03R\x05token\x12#\n" +
-	"\rstuck_holders\x18\x05 \x01(\rR\fstuckHolders\"\xda\b\n" +
+	"\rstuck_holders\x18\x05 \x01(\rR\fstuckHolders\"\xd7\t\n" +
 	"\x05Event\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12)\n" +
 	"\x04type\x18\x02 \x01(\x0e2\x15.lkactor.v1.EventTypeR\x04type\x12.\n" +
@@ -1734,7 +1914,11 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\x05cycle\x18\v \x03(\v2\x14.lkactor.v1.WaitEdgeR\x05cycle\x12\x10\n" +
 	"\x03key\x18\f \x01(\tR\x03key\x12%\n" +
 	"\x0eaccepted_token\x18\r \x01(\x03R\racceptedToken\x121\n" +
-	"\x06outage\x18\x0e \x01(\v2\x19.google.protobuf.DurationR\x06outage\x12\x18\n" +
+	"\x06outage\x18\x0e \x01(\v2\x19.google.protobuf.DurationR\x06outage\x12\x16\n" +
+	"\x06latest\x18\x1f \x01(\x03R\x06latest\x12\x12\n" +
+	"\x04once\x18  \x01(\tR\x04once\x12\x1a\n" +
+	"\bposition\x18! \x01(\rR\bposition\x123\n" +
+	"\tsuccessor\x18\" \x01(\v2\x15.lkactor.v1.SuccessorR\tsuccessor\x12\x18\n" +
 	"\acommand\x18\x0f \x01(\x04R\acommand\x12\x1a\n" +
 	"\brepeated\x18\x10 \x01(\bR\brepeated\x120\n" +
 	"\x05since\x18\x11 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
@@ -1774,7 +1958,7 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\x04Mode\x12\x14\n" +
 	"\x10MODE_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eMODE_EXCLUSIVE\x10\x01\x12\x0f\n" +
-	"\vMODE_SHARED\x10\x02*\xf6\x01\n" +
+	"\vMODE_SHARED\x10\x02*\xac\x02\n" +
 	"\rAcquireStatus\x12\x1e\n" +
 	"\x1aACQUIRE_STATUS_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16ACQUIRE_STATUS_GRANTED\x10\x01\x12\x19\n" +
@@ -1783,7 +1967,9 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\x1bACQUIRE_STATUS_ALREADY_HELD\x10\x04\x12\x1b\n" +
 	"\x17ACQUIRE_STATUS_DEADLOCK\x10\x05\x12\x1b\n" +
 	"\x17ACQUIRE_STATUS_CANCELED\x10\x06\x12\x18\n" +
-	"\x14ACQUIRE_STATUS_ENDED\x10\a*\xa5\x04\n" +
+	"\x14ACQUIRE_STATUS_ENDED\x10\a\x12\x1b\n" +
+	"\x17ACQUIRE_STATUS_REPLACED\x10\b\x12\x17\n" +
+	"\x13ACQUIRE_STATUS_DONE\x10\t*\xa5\x04\n" +
 	"\tEventType\x12\x1a\n" +
 	"\x16EVENT_TYPE_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11EVENT_TYPE_QUEUED\x10\x01\x12\x16\n" +
@@ -1805,7 +1991,7 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\x19EVENT_TYPE_LEADER_CHANGED\x10\x10\x12\x16\n" +
 	"\x12EVENT_TYPE_STALLED\x10\x11\x12\x17\n" +
 	"\x13EVENT_TYPE_PROGRESS\x10\x12\x12\x12\n" +
-	"\x0eEVENT_TYPE_GAP\x10\x13*\xbc\x01\n" +
+	"\x0eEVENT_TYPE_GAP\x10\x13*\xe0\x01\n" +
 	"\x05Cause\x12\x15\n" +
 	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rCAUSE_EXPIRED\x10\x01\x12\x12\n" +
@@ -1814,7 +2000,10 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\rCAUSE_REVOKED\x10\x04\x12\x19\n" +
 	"\x15CAUSE_DEADLOCK_VICTIM\x10\x05\x12\x19\n" +
 	"\x15CAUSE_SESSION_EXPIRED\x10\x06\x12\x18\n" +
-	"\x14CAUSE_SESSION_CLOSED\x10\a*\x81\x03\n" +
+	"\x14CAUSE_SESSION_CLOSED\x10\a\x12\x12\n" +
+	"\x0eCAUSE_REPLACED\x10\b\x12\x0e\n" +
+	"\n" +
+	"CAUSE_DONE\x10\t*\x81\x03\n" +
 	"\x06Reason\x12\x16\n" +
 	"\x12REASON_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17REASON_INVALID_ARGUMENT\x10\x01\x12\x1c\n" +
@@ -1845,7 +2034,7 @@ func file_lkactor_v1_types_proto_rawDescGZIP() []byte {
 }
 
 var file_lkactor_v1_types_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_lkactor_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_lkactor_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_lkactor_v1_types_proto_goTypes = []any{
 	(Mode)(0),                     // 0: lkactor.v1.Mode
 	(AcquireStatus)(0),            // 1: lkactor.v1.AcquireStatus
@@ -1860,65 +2049,69 @@ var file_lkactor_v1_types_proto_goTypes = []any{
 	(*MinHold)(nil),               // 10: lkactor.v1.MinHold
 	(*Lock)(nil),                  // 11: lkactor.v1.Lock
 	(*Interval)(nil),              // 12: lkactor.v1.Interval
-	(*WaitEdge)(nil),              // 13: lkactor.v1.WaitEdge
-	(*Event)(nil),                 // 14: lkactor.v1.Event
-	(*Silence)(nil),               // 15: lkactor.v1.Silence
-	(*Error)(nil),                 // 16: lkactor.v1.Error
-	nil,                           // 17: lkactor.v1.SessionInfo.MetadataEntry
-	(*durationpb.Duration)(nil),   // 18: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 19: google.protobuf.Timestamp
+	(*Successor)(nil),             // 13: lkactor.v1.Successor
+	(*WaitEdge)(nil),              // 14: lkactor.v1.WaitEdge
+	(*Event)(nil),                 // 15: lkactor.v1.Event
+	(*Silence)(nil),               // 16: lkactor.v1.Silence
+	(*Error)(nil),                 // 17: lkactor.v1.Error
+	nil,                           // 18: lkactor.v1.SessionInfo.MetadataEntry
+	(*durationpb.Duration)(nil),   // 19: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 20: google.protobuf.Timestamp
 }
 var file_lkactor_v1_types_proto_depIdxs = []int32{
-	18, // 0: lkactor.v1.Lease.remaining:type_name -> google.protobuf.Duration
+	19, // 0: lkactor.v1.Lease.remaining:type_name -> google.protobuf.Duration
 	0,  // 1: lkactor.v1.Lease.mode:type_name -> lkactor.v1.Mode
-	17, // 2: lkactor.v1.SessionInfo.metadata:type_name -> lkactor.v1.SessionInfo.MetadataEntry
+	18, // 2: lkactor.v1.SessionInfo.metadata:type_name -> lkactor.v1.SessionInfo.MetadataEntry
 	6,  // 3: lkactor.v1.Session.info:type_name -> lkactor.v1.SessionInfo
-	18, // 4: lkactor.v1.Session.ttl:type_name -> google.protobuf.Duration
-	18, // 5: lkactor.v1.Session.remaining:type_name -> google.protobuf.Duration
+	19, // 4: lkactor.v1.Session.ttl:type_name -> google.protobuf.Duration
+	19, // 5: lkactor.v1.Session.remaining:type_name -> google.protobuf.Duration
 	5,  // 6: lkactor.v1.Session.leases:type_name -> lkactor.v1.Lease
 	6,  // 7: lkactor.v1.Holder.session:type_name -> lkactor.v1.SessionInfo
 	5,  // 8: lkactor.v1.Holder.lease:type_name -> lkactor.v1.Lease
-	18, // 9: lkactor.v1.Holder.held_for:type_name -> google.protobuf.Duration
+	19, // 9: lkactor.v1.Holder.held_for:type_name -> google.protobuf.Duration
 	6,  // 10: lkactor.v1.Waiter.session:type_name -> lkactor.v1.SessionInfo
 	0,  // 11: lkactor.v1.Waiter.mode:type_name -> lkactor.v1.Mode
-	18, // 12: lkactor.v1.Waiter.waited_for:type_name -> google.protobuf.Duration
-	18, // 13: lkactor.v1.MinHold.remaining:type_name -> google.protobuf.Duration
+	19, // 12: lkactor.v1.Waiter.waited_for:type_name -> google.protobuf.Duration
+	19, // 13: lkactor.v1.MinHold.remaining:type_name -> google.protobuf.Duration
 	6,  // 14: lkactor.v1.MinHold.session:type_name -> lkactor.v1.SessionInfo
 	8,  // 15: lkactor.v1.Lock.holders:type_name -> lkactor.v1.Holder
 	9,  // 16: lkactor.v1.Lock.waiters:type_name -> lkactor.v1.Waiter
 	10, // 17: lkactor.v1.Lock.min_hold:type_name -> lkactor.v1.MinHold
 	6,  // 18: lkactor.v1.Interval.session:type_name -> lkactor.v1.SessionInfo
-	18, // 19: lkactor.v1.Interval.duration:type_name -> google.protobuf.Duration
-	18, // 20: lkactor.v1.Interval.ended_ago:type_name -> google.protobuf.Duration
+	19, // 19: lkactor.v1.Interval.duration:type_name -> google.protobuf.Duration
+	19, // 20: lkactor.v1.Interval.ended_ago:type_name -> google.protobuf.Duration
 	3,  // 21: lkactor.v1.Interval.cause:type_name -> lkactor.v1.Cause
-	6,  // 22: lkactor.v1.WaitEdge.waiter:type_name -> lkactor.v1.SessionInfo
-	6,  // 23: lkactor.v1.WaitEdge.blocker:type_name -> lkactor.v1.SessionInfo
-	2,  // 24: lkactor.v1.Event.type:type_name -> lkactor.v1.EventType
-	19, // 25: lkactor.v1.Event.time:type_name -> google.protobuf.Timestamp
-	6,  // 26: lkactor.v1.Event.session:type_name -> lkactor.v1.SessionInfo
-	0,  // 27: lkactor.v1.Event.mode:type_name -> lkactor.v1.Mode
-	3,  // 28: lkactor.v1.Event.cause:type_name -> lkactor.v1.Cause
-	13, // 29: lkactor.v1.Event.cycle:type_name -> lkactor.v1.WaitEdge
-	18, // 30: lkactor.v1.Event.outage:type_name -> google.protobuf.Duration
-	19, // 31: lkactor.v1.Event.since:type_name -> google.protobuf.Timestamp
-	19, // 32: lkactor.v1.Event.until:type_name -> google.protobuf.Timestamp
-	15, // 33: lkactor.v1.Event.silence:type_name -> lkactor.v1.Silence
-	16, // 34: lkactor.v1.Event.error:type_name -> lkactor.v1.Error
-	14, // 35: lkactor.v1.Event.blocker:type_name -> lkactor.v1.Event
-	14, // 36: lkactor.v1.Event.closed_by:type_name -> lkactor.v1.Event
-	6,  // 37: lkactor.v1.Event.deadlocked:type_name -> lkactor.v1.SessionInfo
-	18, // 38: lkactor.v1.Silence.session_ttl:type_name -> google.protobuf.Duration
-	19, // 39: lkactor.v1.Silence.last_keepalive:type_name -> google.protobuf.Timestamp
-	18, // 40: lkactor.v1.Silence.length:type_name -> google.protobuf.Duration
-	14, // 41: lkactor.v1.Silence.outages:type_name -> lkactor.v1.Event
-	18, // 42: lkactor.v1.Silence.lease_ttl:type_name -> google.protobuf.Duration
-	4,  // 43: lkactor.v1.Error.reason:type_name -> lkactor.v1.Reason
-	18, // 44: lkactor.v1.Error.retry_after:type_name -> google.protobuf.Duration
-	45, // [45:45] is the sub-list for method output_type
-	45, // [45:45] is the sub-list for method input_type
-	45, // [45:45] is the sub-list for extension type_name
-	45, // [45:45] is the sub-list for extension extendee
-	0,  // [0:45] is the sub-list for field type_name
+	13, // 22: lkactor.v1.Interval.successor:type_name -> lkactor.v1.Successor
+	6,  // 23: lkactor.v1.Successor.session:type_name -> lkactor.v1.SessionInfo
+	6,  // 24: lkactor.v1.WaitEdge.waiter:type_name -> lkactor.v1.SessionInfo
+	6,  // 25: lkactor.v1.WaitEdge.blocker:type_name -> lkactor.v1.SessionInfo
+	2,  // 26: lkactor.v1.Event.type:type_name -> lkactor.v1.EventType
+	20, // 27: lkactor.v1.Event.time:type_name -> google.protobuf.Timestamp
+	6,  // 28: lkactor.v1.Event.session:type_name -> lkactor.v1.SessionInfo
+	0,  // 29: lkactor.v1.Event.mode:type_name -> lkactor.v1.Mode
+	3,  // 30: lkactor.v1.Event.cause:type_name -> lkactor.v1.Cause
+	14, // 31: lkactor.v1.Event.cycle:type_name -> lkactor.v1.WaitEdge
+	19, // 32: lkactor.v1.Event.outage:type_name -> google.protobuf.Duration
+	13, // 33: lkactor.v1.Event.successor:type_name -> lkactor.v1.Successor
+	20, // 34: lkactor.v1.Event.since:type_name -> google.protobuf.Timestamp
+	20, // 35: lkactor.v1.Event.until:type_name -> google.protobuf.Timestamp
+	16, // 36: lkactor.v1.Event.silence:type_name -> lkactor.v1.Silence
+	17, // 37: lkactor.v1.Event.error:type_name -> lkactor.v1.Error
+	15, // 38: lkactor.v1.Event.blocker:type_name -> lkactor.v1.Event
+	15, // 39: lkactor.v1.Event.closed_by:type_name -> lkactor.v1.Event
+	6,  // 40: lkactor.v1.Event.deadlocked:type_name -> lkactor.v1.SessionInfo
+	19, // 41: lkactor.v1.Silence.session_ttl:type_name -> google.protobuf.Duration
+	20, // 42: lkactor.v1.Silence.last_keepalive:type_name -> google.protobuf.Timestamp
+	19, // 43: lkactor.v1.Silence.length:type_name -> google.protobuf.Duration
+	15, // 44: lkactor.v1.Silence.outages:type_name -> lkactor.v1.Event
+	19, // 45: lkactor.v1.Silence.lease_ttl:type_name -> google.protobuf.Duration
+	4,  // 46: lkactor.v1.Error.reason:type_name -> lkactor.v1.Reason
+	19, // 47: lkactor.v1.Error.retry_after:type_name -> google.protobuf.Duration
+	48, // [48:48] is the sub-list for method output_type
+	48, // [48:48] is the sub-list for method input_type
+	48, // [48:48] is the sub-list for extension type_name
+	48, // [48:48] is the sub-list for extension extendee
+	0,  // [0:48] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_types_proto_init() }
@@ -1927,14 +2120,14 @@ func file_lkactor_v1_types_proto_init() {
 		return
 	}
 	file_lkactor_v1_types_proto_msgTypes[0].OneofWrappers = []any{}
-	file_lkactor_v1_types_proto_msgTypes[9].OneofWrappers = []any{}
+	file_lkactor_v1_types_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lkactor_v1_types_proto_rawDesc), len(file_lkactor_v1_types_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   13,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

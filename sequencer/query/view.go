@@ -111,6 +111,8 @@ func (v *view) waiter(w *lease.Entry, position int) *pb.Waiter {
 		Position:  uint32(position),
 		WaitedFor: v.Since(w.Since),
 		Limit:     w.Limit,
+		Latest:    w.Latest,
+		Once:      w.Once,
 	}
 }
 

@@ -22,7 +22,7 @@ const (
 	Query Trait = 1 << iota
 	// Large marks a query whose response can fill a whole page.
 	Large
-	// Session marks a request by which a job manages its own session and leases (N1 to N7).
+	// Session marks a request by which a job manages its own session and leases (N1 to N7, N14).
 	Session
 	// Reserved marks a request that renews or ends a session, lease or request. Such requests have
 	// their own capacity, so they do not wait for the user's other requests. The retry of an
@@ -71,6 +71,7 @@ var kinds = index(
 	row[*pb.CancelAcquireRequest](user, anyPrefix, Session|Reserved, validateCancelAcquire),
 	row[*pb.RenewRequest](user, itsLock, Session|Reserved, validateRenew),
 	row[*pb.ReleaseRequest](user, anyPrefix, Session|Reserved, validateRelease),
+	row[*pb.MarkDoneRequest](user, itsLock, Session, validateMarkDone),
 
 	row[*pb.WriteRequest](user, itsLock, Store|NotIdempotent, validateWrite),
 	row[*pb.DeleteRequest](user, itsLock, Store|NotIdempotent, validateDelete),

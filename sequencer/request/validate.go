@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/lockactor/record"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -59,7 +60,40 @@ func validateAcquire(r *pb.AcquireRequest) *pb.Error {
 		checkMode(r),
 		checkOptionalTTL("ttl", r.GetTtl(), minLeaseTTL),
 		checkOptionalTTL("min_hold", r.GetMinHold(), 0),
-		checkPollTimeout(r.GetPollTimeout()))
+		checkPollTimeout(r.GetPollTimeout()),
+		checkLatest(r),
+		checkOnce(r))
+}
+
+func checkLatest(r *pb.AcquireRequest) *pb.Error {
+	switch {
+	case r.GetLatest() == 0:
+		return nil
+	case r.Latest < 0:
+		return Invalid("latest", "must be positive, got %d", r.Latest)
+	case r.Mode == pb.Mode_MODE_SHARED:
+		return Invalid("latest", "requires exclusive mode")
+	case r.NoWait || r.MaxQueue != 0:
+		return Invalid("latest", "cannot be combined with no_wait or max_queue, which would refuse the newest job")
+	}
+	return nil
+}
+
+func checkOnce(r *pb.AcquireRequest) *pb.Error {
+	if r.GetOnce() == "" {
+		return nil
+	}
+	if r.Mode == pb.Mode_MODE_SHARED {
+		return Invalid("once", "requires exclusive mode")
+	}
+	return checkOnceValue(r.Once)
+}
+
+func checkOnceValue(value string) *pb.Error {
+	if err := record.CheckValue(value); err != nil {
+		return Invalid("once", "%v", err)
+	}
+	return nil
 }
 
 // CheckNotSlotScope returns a REASON_INVALID_ARGUMENT error if a lock's name looks like the fencing
@@ -86,6 +120,10 @@ func validateRenew(r *pb.RenewRequest) *pb.Error {
 
 func validateRelease(r *pb.ReleaseRequest) *pb.Error {
 	return cmp.Or(checkSessionID(r), checkLock(r), checkToken(r))
+}
+
+func validateMarkDone(r *pb.MarkDoneRequest) *pb.Error {
+	return cmp.Or(checkLock(r), checkOnceValue(r.GetOnce()), checkToken(r))
 }
 
 func validateWrite(r *pb.WriteRequest) *pb.Error {

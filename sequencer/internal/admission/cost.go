@@ -17,9 +17,10 @@ const (
 	maxProposalCost = 4096
 	maxLaneCost     = 512
 
-	bytesPerUnit  = 128 // so a proposal has about 512 KiB at most
-	leasesPerUnit = 2   // in a keepalive response
-	edgesPerUnit  = 256 // in a deadlock search
+	bytesPerUnit     = 128  // so a proposal has about 512 KiB at most
+	leasesPerUnit    = 2    // in a keepalive response
+	edgesPerUnit     = 256  // in a deadlock search
+	listBytesPerUnit = 1024 // in a list of recorded values
 
 	// Deciding whether a cycle is a deadlock and explaining it is far slower than searching for
 	// one, but rare. The estimate includes that cost only if one of the user's acquires has closed
@@ -47,6 +48,8 @@ func (q *Queue) stateCost(call *Call, acquired map[string]bool) int {
 	switch {
 	case req.GetAcquire() != nil:
 		return q.acquireCost(req.GetAcquire(), call.account, acquired)
+	case req.GetMarkDone() != nil:
+		return q.valuesCost(req.GetMarkDone().Lock)
 	case request.Is(req, request.ListsLeases):
 		return q.numLeases(request.SessionID(req)) / leasesPerUnit
 	case request.Is(req, request.ChangesLeases):
@@ -58,6 +61,9 @@ func (q *Queue) stateCost(call *Call, acquired map[string]bool) int {
 func (q *Queue) acquireCost(req *pb.AcquireRequest, user *account, acquired map[string]bool) int {
 	lock := q.machine.Lock(req.Lock)
 	cost := min(lock.Holders, wire.MaxSummaryItems) // the response may list them
+	if req.Once != "" && !q.IsRetry(req) {
+		cost += q.valuesCost(req.Lock)
+	}
 
 	// A search examines the edge to a holder up to twice, and no edge to a waiter (N8).
 	edges := 2 * q.machine.Stats().GraphHolders
@@ -81,6 +87,11 @@ func (q *Queue) acquireCost(req *pb.AcquireRequest, user *account, acquired map[
 		return cost + edges/cycleEdgesPerUnit
 	}
 	return cost + edges/edgesPerUnit
+}
+
+// valuesCost estimates the cost of searching and copying the list of a lock's recorded values (N14).
+func (q *Queue) valuesCost(lock string) int {
+	return min(q.machine.Lock(lock).StoredBytes, request.MaxValueBytes) / listBytesPerUnit
 }
 
 // numLeases returns the number of leases that a session may have once its pending acquires are

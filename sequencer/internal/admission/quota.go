@@ -2,6 +2,7 @@ package admission
 
 import (
 	"cmp"
+	"fmt"
 
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
@@ -12,7 +13,7 @@ import (
 // A reservation counts what the commands of one proposal may add to the state. It ignores what
 // they may free, so a request can be rejected slightly below a limit.
 type reservation struct {
-	usage    map[*account]machine.Usage
+	usage    map[string]machine.Usage    // by user
 	acquires map[string]reservedAcquires // by session ID
 	stores   map[string]*account         // each lock's last writer in the proposal
 }
@@ -26,7 +27,7 @@ type reservedAcquires struct {
 // enforceQuotas rejects the calls of a proposal that could exceed a quota, and returns the others.
 func (q *Queue) enforceQuotas(calls []*Call) []*Call {
 	reserved := reservation{
-		usage:    make(map[*account]machine.Usage),
+		usage:    make(map[string]machine.Usage),
 		acquires: make(map[string]reservedAcquires),
 		stores:   make(map[string]*account),
 	}
@@ -57,6 +58,8 @@ func (q *Queue) reserve(r *reservation, call *Call) *pb.Error {
 		}
 	case *pb.Request_Acquire:
 		return q.reserveAcquire(r, user, op.Acquire)
+	case *pb.Request_MarkDone:
+		return q.reserveRecords(r, user, op.MarkDone.Lock, 0, op.MarkDone.Once)
 	case *pb.Request_Write:
 		return q.reserveWrite(r, user, op.Write)
 	}
@@ -64,7 +67,7 @@ func (q *Queue) reserve(r *reservation, call *Call) *pb.Error {
 }
 
 func (q *Queue) reserveUsage(r *reservation, user *account, delta machine.Usage) *pb.Error {
-	reserved := r.usage[user].Plus(delta)
+	reserved := r.usage[user.name].Plus(delta)
 	total := q.machine.Usage(user.name).Plus(reserved)
 	switch {
 	case delta.Sessions > 0 && total.Sessions > user.quota.Sessions:
@@ -74,7 +77,7 @@ func (q *Queue) reserveUsage(r *reservation, user *account, delta machine.Usage)
 	case delta.StoredBytes > 0 && total.StoredBytes > user.quota.StoredBytes:
 		return access.LimitError("stored_bytes", user.quota.StoredBytes)
 	}
-	r.usage[user] = reserved
+	r.usage[user.name] = reserved
 	return nil
 }
 
@@ -98,11 +101,32 @@ func (q *Queue) reserveAcquire(r *reservation, user *account, req *pb.AcquireReq
 	if leases >= user.quota.LeasesPerSession {
 		return access.LimitError("leases_per_session", user.quota.LeasesPerSession)
 	}
+	if err := q.reserveRecords(r, user, req.Lock, req.Latest, req.Once); err != nil {
+		return err
+	}
 	if err := q.reserveUsage(r, user, machine.Usage{Leases: 1}); err != nil {
 		return err
 	}
 	r.acquires[req.SessionId] = reservedAcquires{count: reserved.count + 1, lastSeq: req.Seq}
 	return nil
+}
+
+// reserveRecords reserves the room for a version and a value, either of which may be zero (N14).
+func (q *Queue) reserveRecords(r *reservation, user *account, lock string, latest int64, once string) *pb.Error {
+	if latest == 0 && once == "" {
+		return nil
+	}
+	growth, name := q.machine.RecordGrowth(lock, user.name, latest, once)
+	payer := cmp.Or(r.stores[lock], q.accounts[name])
+	if payer == nil {
+		// A quota arrives with its user's calls, and this leader has had none from the payer.
+		payer = &account{name: name, quota: user.quota}
+	}
+	err := q.reserveUsage(r, payer, machine.Usage{StoredBytes: growth})
+	if err != nil && payer != user {
+		err.Message += fmt.Sprintf("; the values of lock %q count against user %q", lock, payer.name)
+	}
+	return err
 }
 
 func (q *Queue) reserveWrite(r *reservation, user *account, req *pb.WriteRequest) *pb.Error {

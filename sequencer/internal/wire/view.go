@@ -70,7 +70,13 @@ func (v View) Holders(leases []lease.Entry) []*pb.Holder {
 
 // Holder converts a lease together with its session.
 func (v View) Holder(l *lease.Entry) *pb.Holder {
-	return &pb.Holder{Session: Session(l.Client), Lease: v.Lease(l), HeldFor: v.Since(l.Since)}
+	return &pb.Holder{
+		Session: Session(l.Client),
+		Lease:   v.Lease(l),
+		HeldFor: v.Since(l.Since),
+		Latest:  l.Latest,
+		Once:    l.Once,
+	}
 }
 
 // MinHold converts a minimum hold, which may be nil.

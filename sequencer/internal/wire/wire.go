@@ -27,6 +27,26 @@ func Session(info *lease.ClientInfo) *pb.SessionInfo {
 	}
 }
 
+// BriefSession is like [Session], but keeps no metadata except the host.
+func BriefSession(info *lease.ClientInfo) *pb.SessionInfo {
+	if info == nil {
+		return nil
+	}
+	s := &pb.SessionInfo{Id: info.ID, Name: info.Name, User: info.User, Age: int64(info.Age)}
+	if host, ok := info.Metadata[pb.MetadataHost]; ok {
+		s.Metadata = map[string]string{pb.MetadataHost: host}
+	}
+	return s
+}
+
+// Successor converts the successor of a replaced request. It returns nil if s is nil.
+func Successor(s *lease.Successor) *pb.Successor {
+	if s == nil {
+		return nil
+	}
+	return &pb.Successor{Latest: s.Latest, Session: BriefSession(s.Client)}
+}
+
 // SessionSize estimates the bytes that the name and metadata of a session take, in memory or in a
 // response.
 func SessionSize(info *lease.ClientInfo) int {
@@ -90,6 +110,9 @@ func Event(e *lease.Event, revision uint64, epoch *time.Time) *pb.Event {
 		Session:  Session(e.Client),
 		Token:    int64(e.Token),
 		Slot:     Slot(&e.Entry),
+		Latest:   e.Latest,
+		Once:     e.Once,
+		Position: uint32(e.Position),
 	}
 	if epoch != nil {
 		out.Time = timestamppb.New(epoch.Add(time.Duration(e.At)))
@@ -101,6 +124,7 @@ func Event(e *lease.Event, revision uint64, epoch *time.Time) *pb.Event {
 		out.User = d.User
 		out.Key = d.Key
 		out.AcceptedToken = int64(d.Accepted)
+		out.Successor = Successor(d.Successor)
 		if d.Deadlock != nil {
 			out.Cycle = Cycle(d.Deadlock.Through)
 		}

@@ -49,6 +49,8 @@ const (
 	LockServiceRenewProcedure = "/lkactor.v1.LockService/Renew"
 	// LockServiceReleaseProcedure is the fully-qualified name of the LockService's Release RPC.
 	LockServiceReleaseProcedure = "/lkactor.v1.LockService/Release"
+	// LockServiceMarkDoneProcedure is the fully-qualified name of the LockService's MarkDone RPC.
+	LockServiceMarkDoneProcedure = "/lkactor.v1.LockService/MarkDone"
 	// LockServiceWriteProcedure is the fully-qualified name of the LockService's Write RPC.
 	LockServiceWriteProcedure = "/lkactor.v1.LockService/Write"
 	// LockServiceDeleteProcedure is the fully-qualified name of the LockService's Delete RPC.
@@ -98,6 +100,8 @@ type LockServiceClient interface {
 	Renew(context.Context, *pb.RenewRequest) (*pb.RenewResponse, error)
 	// Release ends a lease (N7).
 	Release(context.Context, *pb.ReleaseRequest) (*pb.ReleaseResponse, error)
+	// MarkDone records that the work for a value has succeeded. Send it before the release (N14).
+	MarkDone(context.Context, *pb.MarkDoneRequest) (*pb.MarkDoneResponse, error)
 	// Write stores a value unless the store has accepted a higher token for the lock (N12).
 	Write(context.Context, *pb.WriteRequest) (*pb.WriteResponse, error)
 	// Delete removes a value. It is fenced like Write.
@@ -182,6 +186,12 @@ func NewLockServiceClient(httpClient connect.HTTPClient, baseURL string, opts ..
 			httpClient,
 			baseURL+LockServiceReleaseProcedure,
 			connect.WithSchema(lockServiceMethods.ByName("Release")),
+			connect.WithClientOptions(opts...),
+		),
+		markDone: connect.NewClient[pb.MarkDoneRequest, pb.MarkDoneResponse](
+			httpClient,
+			baseURL+LockServiceMarkDoneProcedure,
+			connect.WithSchema(lockServiceMethods.ByName("MarkDone")),
 			connect.WithClientOptions(opts...),
 		),
 		write: connect.NewClient[pb.WriteRequest, pb.WriteResponse](
@@ -280,6 +290,7 @@ type lockServiceClient struct {
 	cancelAcquire *connect.Client[pb.CancelAcquireRequest, pb.CancelAcquireResponse]
 	renew         *connect.Client[pb.RenewRequest, pb.RenewResponse]
 	release       *connect.Client[pb.ReleaseRequest, pb.ReleaseResponse]
+	markDone      *connect.Client[pb.MarkDoneRequest, pb.MarkDoneResponse]
 	write         *connect.Client[pb.WriteRequest, pb.WriteResponse]
 	delete        *connect.Client[pb.DeleteRequest, pb.DeleteResponse]
 	read          *connect.Client[pb.ReadRequest, pb.ReadResponse]
@@ -353,6 +364,15 @@ func (c *lockServiceClient) Renew(ctx context.Context, req *pb.RenewRequest) (*p
 // Release calls lkactor.v1.LockService.Release.
 func (c *lockServiceClient) Release(ctx context.Context, req *pb.ReleaseRequest) (*pb.ReleaseResponse, error) {
 	response, err := c.release.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// MarkDone calls lkactor.v1.LockService.MarkDone.
+func (c *lockServiceClient) MarkDone(ctx context.Context, req *pb.MarkDoneRequest) (*pb.MarkDoneResponse, error) {
+	response, err := c.markDone.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -493,6 +513,8 @@ type LockServiceHandler interface {
 	Renew(context.Context, *pb.RenewRequest) (*pb.RenewResponse, error)
 	// Release ends a lease (N7).
 	Release(context.Context, *pb.ReleaseRequest) (*pb.ReleaseResponse, error)
+	// MarkDone records that the work for a value has succeeded. Send it before the release (N14).
+	MarkDone(context.Context, *pb.MarkDoneRequest) (*pb.MarkDoneResponse, error)
 	// Write stores a value unless the store has accepted a higher token for the lock (N12).
 	Write(context.Context, *pb.WriteRequest) (*pb.WriteResponse, error)
 	// Delete removes a value. It is fenced like Write.
@@ -573,6 +595,12 @@ func NewLockServiceHandler(svc LockServiceHandler, opts ...connect.HandlerOption
 		LockServiceReleaseProcedure,
 		svc.Release,
 		connect.WithSchema(lockServiceMethods.ByName("Release")),
+		connect.WithHandlerOptions(opts...),
+	)
+	lockServiceMarkDoneHandler := connect.NewUnaryHandlerSimple(
+		LockServiceMarkDoneProcedure,
+		svc.MarkDone,
+		connect.WithSchema(lockServiceMethods.ByName("MarkDone")),
 		connect.WithHandlerOptions(opts...),
 	)
 	lockServiceWriteHandler := connect.NewUnaryHandlerSimple(
@@ -675,6 +703,8 @@ func NewLockServiceHandler(svc LockServiceHandler, opts ...connect.HandlerOption
 			lockServiceRenewHandler.ServeHTTP(w, r)
 		case LockServiceReleaseProcedure:
 			lockServiceReleaseHandler.ServeHTTP(w, r)
+		case LockServiceMarkDoneProcedure:
+			lockServiceMarkDoneHandler.ServeHTTP(w, r)
 		case LockServiceWriteProcedure:
 			lockServiceWriteHandler.ServeHTTP(w, r)
 		case LockServiceDeleteProcedure:
@@ -738,6 +768,10 @@ func (UnimplementedLockServiceHandler) Renew(context.Context, *pb.RenewRequest) 
 
 func (UnimplementedLockServiceHandler) Release(context.Context, *pb.ReleaseRequest) (*pb.ReleaseResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("lkactor.v1.LockService.Release is not implemented"))
+}
+
+func (UnimplementedLockServiceHandler) MarkDone(context.Context, *pb.MarkDoneRequest) (*pb.MarkDoneResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("lkactor.v1.LockService.MarkDone is not implemented"))
 }
 
 func (UnimplementedLockServiceHandler) Write(context.Context, *pb.WriteRequest) (*pb.WriteResponse, error) {
