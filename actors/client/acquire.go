@@ -30,14 +30,18 @@ const maxPoll = 20 * time.Second
 // because another session may have written in between.
 //
 // Errors are of type [*AcquireError]. They include [ErrDeadlock], [ErrAlreadyHeld], [ErrRevoked],
-// [ErrSessionNotFound], and [ErrLeaseLost] if the lease was lost before the grant arrived.
+// [ErrReplaced], [ErrSessionNotFound], and [ErrLeaseLost] if the lease was lost before the grant
+// arrived.
 func (s *Session) Acquire(ctx context.Context, lock string, opts ...Option) (*Lease, error) {
 	o := &acquireOptions{req: pb.AcquireRequest{SessionId: s.id, Lock: lock}}
 	for _, opt := range opts {
 		opt(o)
 	}
-	if o.skips() {
-		return nil, &AcquireError{Lock: lock, Err: errNeedsWork}
+	if err := o.check(); err != nil {
+		return nil, invalidClaim(lock, err)
+	}
+	if o.hasOnce && !o.recordsOnce {
+		return nil, invalidClaim(lock, errNeedsWork)
 	}
 	if o.onLongWait == nil && s.client.log.Enabled(ctx, slog.LevelInfo) {
 		o.onLongWait = s.logLongWait
@@ -166,6 +170,9 @@ func (s *Session) awaitGrant(ctx context.Context, o *acquireOptions) (l *Lease, 
 			final = true
 			const upgrade = "release it, acquire the lock exclusively, and read again"
 			return nil, last, alreadyHeld("this session", upgrade, s.heldMode(req.Lock), req.Mode)
+		case pb.AcquireStatus_ACQUIRE_STATUS_REPLACED:
+			final = true
+			return nil, last, replacedError(req.Latest, last)
 		default:
 			err, known := statusErrors[last.GetStatus()]
 			if !known {
@@ -180,6 +187,7 @@ func (s *Session) awaitGrant(ctx context.Context, o *acquireOptions) (l *Lease, 
 var statusErrors = map[pb.AcquireStatus]error{
 	pb.AcquireStatus_ACQUIRE_STATUS_DEADLOCK: ErrDeadlock,
 	pb.AcquireStatus_ACQUIRE_STATUS_CANCELED: ErrRevoked,
+	pb.AcquireStatus_ACQUIRE_STATUS_DONE:     errDone,
 }
 
 // firstPollTimeout returns how long the first poll may be parked. The client learns who holds the

@@ -51,11 +51,11 @@ func (c Claim) describe() string {
 	if hold := req.MinHold.AsDuration(); hold != 0 {
 		options = append(options, fmt.Sprintf("MinHold(%v)", hold))
 	}
-	if o.latest {
-		options = append(options, "Latest()")
+	if o.hasLatest {
+		options = append(options, fmt.Sprintf("Latest(%d)", req.Latest))
 	}
 	if o.hasOnce {
-		options = append(options, fmt.Sprintf("Once(%q)", o.once))
+		options = append(options, fmt.Sprintf("Once(%q)", req.Once))
 	}
 
 	mode := "exclusive"
@@ -69,13 +69,11 @@ func (c Claim) describe() string {
 }
 
 // inNameOrder returns a sorted copy of claims that has only the first claim on each lock. It
-// returns an error if two claims on a lock differ, or if a shared claim has a minimum hold.
+// returns an error if two claims on a lock differ, or if the options of a claim are invalid.
 func inNameOrder(claims []Claim) ([]Claim, error) {
 	for _, c := range claims {
-		if req := &c.options().req; req.Mode == pb.Mode_MODE_SHARED && req.MinHold.AsDuration() != 0 {
-			err := fmt.Errorf("%w: MinHold requires an exclusive lock, but the claim is %s",
-				ErrInvalidArgument, c.describe())
-			return nil, &AcquireError{Lock: c.lock, Err: err}
+		if err := c.options().check(); err != nil {
+			return nil, invalidClaim(c.lock, err)
 		}
 	}
 	claims = slices.Clone(claims)

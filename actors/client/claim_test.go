@@ -12,7 +12,7 @@ func TestInvalidClaimsAcquireNothing(t *testing.T) {
 	hold := client.MinHold(time.Minute)
 	for want, claims := range map[string][]client.Claim{
 		`named twice, as exclusive and as exclusive with NoWait\(\)`: {client.Lock("B"), client.Lock("B", client.NoWait())},
-		`MinHold requires an exclusive lock.* shared with MinHold`:   {client.Lock("B", client.Shared(), hold)},
+		`MinHold requires an exclusive lock.* is shared`:   {client.Lock("B", client.Shared(), hold)},
 		`MinHold requires an exclusive lock.* shared with Limit`:     {client.Lock("B", hold, client.Limit(2))},
 	} {
 		inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {

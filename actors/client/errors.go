@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leasekeeper/lkactor/actors/internal/skip"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -32,13 +31,12 @@ var (
 	ErrLeaseLost = errors.New("lease lost")
 	// ErrRevoked means that an operator revoked a lease or a queued request.
 	ErrRevoked = errors.New("revoked")
-	// ErrReplaced means that a job with [Latest] did not start, or did not start over, because a
-	// newer one has started. The message names that job.
+	// ErrReplaced means that a request with [Latest] was not granted, because a higher version was
+	// queued or had been granted. The message names both versions.
 	ErrReplaced = errors.New("replaced")
-	// ErrNotRecorded means that the work of a job succeeded, but its record was rejected or could
-	// not be written within 30 s, or that the work of a job with [Once] returned nil after it was
-	// canceled. With Once, the work may be repeated. With [Latest], an older job may still run.
-	ErrNotRecorded = skip.ErrNotRecorded
+	// ErrNotRecorded means that the work of a job with [Once] returned nil, but may be repeated. Its
+	// record was rejected or could not be written within 30 s, or the work had been canceled.
+	ErrNotRecorded = errors.New("could not be recorded")
 	// ErrSessionNotFound means that the session expired or an operator ended it.
 	ErrSessionNotFound = errors.New("session not found")
 	// ErrClosed means that the session or client was closed.
@@ -63,6 +61,7 @@ var (
 )
 
 var (
+	errDone           = errors.New("already done")
 	errRevokedByForce = fmt.Errorf("%w by force", ErrRevoked)
 	errReleased       = fmt.Errorf("lease released: %w", context.Canceled)
 )
@@ -105,10 +104,30 @@ func contextError(ctx context.Context) error {
 // An AcquireError describes a failed acquire.
 type AcquireError struct {
 	Lock string
-	// Response is the last response of the service, or nil. It lists the holders for ErrLocked and
-	// the cycle for ErrDeadlock.
+	// Response is the last response of the service, or nil. It lists the holders for ErrLocked, the
+	// cycle for ErrDeadlock, and the higher version for ErrReplaced.
 	Response *AcquireResponse
 	Err      error
+}
+
+// invalidClaim returns the error for options of a lock that the client refuses.
+func invalidClaim(lock string, err error) error {
+	return &AcquireError{Lock: lock, Err: fmt.Errorf("%w: %w", ErrInvalidArgument, err)}
+}
+
+// replacedError returns the error for a request with the given version whose status is REPLACED.
+func replacedError(version int64, resp *pb.AcquireResponse) error {
+	if resp.Latest <= version {
+		return fmt.Errorf("version %d was %w by a higher version, which is no longer queued or recorded; "+
+			"run the job again", version, ErrReplaced)
+	}
+	err := fmt.Errorf("version %d was %w by version %d", version, ErrReplaced, resp.Latest)
+	if version < resp.RecordedLatest {
+		// After a counter has restarted, every job ends here until an operator acts.
+		return fmt.Errorf(`%w; the lock has recorded version %d, and if that is wrong, `+
+			`see "lkactor latest show" and "lkactor latest reset"`, err, resp.RecordedLatest)
+	}
+	return err
 }
 
 // Unwrap returns e.Err.

@@ -86,8 +86,8 @@ func (g *Group) AcquireAll(ctx context.Context, claims ...Claim) error {
 		return err
 	}
 	for _, c := range claims {
-		if c.options().skips() {
-			return &AcquireError{Lock: c.lock, Err: errNeedsWork}
+		if c.options().hasOnce {
+			return invalidClaim(c.lock, errNeedsWork)
 		}
 	}
 	return g.acquireInOrder(ctx, claims)

@@ -13,7 +13,8 @@ func init() {
 	hooks.Detach = (*Session).detach
 	hooks.TotalWait = (*Session).totalWait
 	hooks.JobLogger = jobLogger
-	hooks.NewSessionFor = (*Client).newSessionFor
+	hooks.RecordsOnce = Option(recordsOnce)
+	hooks.MarkDone = (*Lease).markDone
 	hooks.NewPlan = func(c *Client, claims []Claim) (any, error) { return newPlan(c, claims) }
 	hooks.NextExtension = (*Lease).nextExtension
 	hooks.Expire = (*Lease).expireNow

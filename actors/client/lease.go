@@ -35,7 +35,7 @@ type Lease struct {
 	margin  time.Duration
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
-	pinned  atomic.Bool // a job with Latest or Once has yet to write under it
+	pinned  atomic.Bool // a job with Once has yet to record its value under it
 
 	// The remaining fields are guarded by session.mu.
 	deadline time.Time
@@ -200,7 +200,7 @@ func (s *Session) learnRevocationCause(ctx context.Context) {
 // Only the first call of Release or Abandon has an effect. A deferred Abandon therefore applies
 // unless the function has called Release, even inside [Client.WithLock].
 //
-// A lease with [Latest] or [Once] is held until its work ends. Until then, Release and Abandon
+// A lease with [Once] is held until its work ends. Until then, Release and Abandon
 // return [ErrInvalidArgument] and have no effect.
 func (l *Lease) Release(ctx context.Context) error { return l.release(ctx, false) }
 
@@ -248,17 +248,10 @@ func (l *Lease) release(ctx context.Context, skipMinHold bool) error {
 
 func (l *Lease) checkNotPinned() error {
 	if l.pinned.Load() {
-		return fmt.Errorf("release %q: %w: a lock with Latest or Once is held until the work ends",
+		return fmt.Errorf("release %q: %w: a lock with Once is held until the work ends",
 			l.Lock(), ErrInvalidArgument)
 	}
 	return nil
-}
-
-// superseded records that a later holder has written to the built-in store.
-func (l *Lease) superseded() {
-	l.session.mu.Lock()
-	defer l.session.mu.Unlock()
-	l.ended()
 }
 
 // expireNow implements unsupported.Expire.

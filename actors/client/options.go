@@ -1,15 +1,15 @@
 package client
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/leasekeeper/lkactor/actors/internal/skip"
+	"github.com/leasekeeper/lkactor/lockactor/record"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -17,9 +17,8 @@ import (
 type SessionOption func(*sessionOptions)
 
 type sessionOptions struct {
-	req      pb.OpenSessionRequest
-	reserved map[string]string // metadata that the client itself adds
-	jobLog   *slog.Logger
+	req    pb.OpenSessionRequest
+	jobLog *slog.Logger
 }
 
 // SessionTTL sets how long the session and its leases outlive the last keepalive, from 100 ms to
@@ -28,8 +27,7 @@ func SessionTTL(ttl time.Duration) SessionOption {
 	return func(o *sessionOptions) { o.req.Ttl = durationpb.New(ttl) }
 }
 
-// Metadata sets labels that appear in lists and events: at most 32 entries and 4,096 bytes. Keys
-// must not start with "lkactor.". [Latest] uses up to two of the entries.
+// Metadata sets labels that appear in lists and events: at most 32 entries and 4,096 bytes.
 func Metadata(metadata map[string]string) SessionOption {
 	return func(o *sessionOptions) { o.req.Metadata = maps.Clone(metadata) }
 }
@@ -40,20 +38,6 @@ func jobLogger(log *slog.Logger) SessionOption {
 	return func(o *sessionOptions) { o.jobLog = log }
 }
 
-// addReserved adds the reserved metadata to the request, after checking that of the user.
-func (o *sessionOptions) addReserved() error {
-	for key := range o.req.Metadata {
-		if strings.HasPrefix(key, skip.ReservedPrefix) {
-			return fmt.Errorf("%w: metadata key %q: the prefix %q is reserved", ErrInvalidArgument, key, skip.ReservedPrefix)
-		}
-	}
-	if len(o.reserved) > 0 {
-		maps.Copy(o.reserved, o.req.Metadata)
-		o.req.Metadata = o.reserved
-	}
-	return nil
-}
-
 // An Option says how to acquire a lock. An option with a zero number or duration has no effect.
 type Option func(*acquireOptions)
 
@@ -61,21 +45,43 @@ type acquireOptions struct {
 	req        pb.AcquireRequest
 	onQueued   func(string, *AcquireResponse)
 	onLongWait func(string, time.Duration, *AcquireResponse)
-	latest     bool
-	hasOnce    bool
-	once       string
+	// On the wire, a zero version or value means that the option is not given.
+	hasLatest, hasOnce bool
+	recordsOnce        bool // the caller records the value after the work
 }
 
-// skips reports whether o has Latest or Once, which only a plan can apply.
-func (o *acquireOptions) skips() bool { return o.latest || o.hasOnce }
-
-func withoutSkipOptions(o *acquireOptions) {
-	o.latest = false
-	o.hasOnce = false
+// check returns an error if the options are invalid or contradict each other.
+func (o *acquireOptions) check() error {
+	shared := o.req.Mode == pb.Mode_MODE_SHARED
+	switch {
+	case shared && o.req.MinHold.AsDuration() != 0:
+		return errors.New("option MinHold requires an exclusive lock, but this claim is shared")
+	case shared && (o.hasLatest || o.hasOnce):
+		return errors.New("options Latest and Once require an exclusive lock, but this claim is shared")
+	case o.hasLatest && o.req.Latest <= 0:
+		return fmt.Errorf("the version of Latest must be positive, such as a build number, got %d", o.req.Latest)
+	case o.hasLatest && o.mayRefuse():
+		return errRefusesNewest
+	case !o.hasOnce:
+		return nil
+	}
+	if err := record.CheckValue(o.req.Once); err != nil {
+		return fmt.Errorf("the value of Once %w", err)
+	}
+	return nil
 }
 
-var errNeedsWork = fmt.Errorf("%w: Latest and Once must know when the work starts and ends, so they apply only to "+
-	"WithLock, WithLocks and the Locks of a job.Task", ErrInvalidArgument)
+// mayRefuse reports whether the service may answer the request with LOCKED.
+func (o *acquireOptions) mayRefuse() bool { return o.req.NoWait || o.req.MaxQueue > 0 }
+
+func recordsOnce(o *acquireOptions) { o.recordsOnce = true }
+
+var (
+	errNeedsWork = errors.New("option Once must know when the work ends, so it applies only to WithLock, " +
+		"WithLocks and the Locks of a job.Task")
+	errRefusesNewest = errors.New("option Latest cannot be combined with NoWait or MaxQueue, " +
+		"which would refuse the newest job")
+)
 
 // Shared requests a lease that can coexist with other shared leases. The default is exclusive.
 func Shared() Option {
@@ -115,26 +121,22 @@ func MinHold(d time.Duration) Option {
 	return func(o *acquireOptions) { o.req.MinHold = durationpb.New(d) }
 }
 
-// Latest lets the newest job win. A job that is granted its lock while a newer job with Latest is
-// waiting for it queues again. Once a newer job has started its work, the older ones return
-// [ErrReplaced] without running. A running job is never interrupted, and a waiter without Latest
-// neither replaces a job nor is replaced.
+// Latest states the version of the work, a positive number such as a build number, so that older
+// work never follows newer work. The acquire fails with [ErrReplaced] if a higher version has been
+// granted the lock, or is waiting for it now or later. A higher version takes the queue position of
+// those that it replaces. They do not come back if it fails.
 //
-// The newest job is the last one to open its session. Jobs that start at the same time do that in
-// any order, even if one actor has spawned them in turn. Of several pending jobs, start only the
-// newest.
+// Equal versions queue as usual, so a job can be run again. A holder is never interrupted, and a
+// waiter without Latest neither replaces a job nor is replaced. The lock remembers the last version
+// that it has granted; "lkactor latest" shows and resets it.
 //
-// An older job may not learn that it is replaced until it is next granted the lock. Until then it
-// is an ordinary waiter, whose context can end the wait.
-//
-// Latest is for [Client.WithLock], [Client.WithLocks] and the Locks of a job.Task. It belongs on
-// the job's only exclusive lock, which the work cannot release early. No lock of the job may have
-// [NoWait] or [MaxQueue]. Anything else is [ErrInvalidArgument].
-//
-// The job records its start in the built-in store, so the user needs the right to write there. See
-// [ErrNotRecorded].
-func Latest() Option {
-	return func(o *acquireOptions) { o.latest = true }
+// Latest requires an exclusive lock, and no lock of the job may have [NoWait] or [MaxQueue]. Jobs
+// replace each other only once they reach this lock, so its name should sort before their others.
+func Latest(version int64) Option {
+	return func(o *acquireOptions) {
+		o.hasLatest = true
+		o.req.Latest = version
+	}
 }
 
 // Once skips the work, and returns nil, if a job has already succeeded under this lock with the
@@ -146,11 +148,13 @@ func Latest() Option {
 // success was not recorded (see [ErrNotRecorded]) or the record is gone. A lock keeps its last
 // 1,000 values in the built-in store, and "lkactor once" lists and removes them.
 //
-// Once is allowed where [Latest] is, and also with [NoWait] and [MaxQueue].
+// Once is for [Client.WithLock], [Client.WithLocks] and the Locks of a job.Task. It belongs on one
+// exclusive lock of the job, which the work cannot release early. Anything else is
+// [ErrInvalidArgument].
 func Once(value string) Option {
 	return func(o *acquireOptions) {
 		o.hasOnce = true
-		o.once = value
+		o.req.Once = value
 	}
 }
 

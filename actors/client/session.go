@@ -57,9 +57,6 @@ func (c *Client) NewSession(ctx context.Context, name string, opts ...SessionOpt
 	for _, opt := range opts {
 		opt(o)
 	}
-	if err := o.addReserved(); err != nil {
-		return nil, fmt.Errorf("open session %q: %w", name, err)
-	}
 	req := &o.req
 	s := &Session{
 		client:    c,

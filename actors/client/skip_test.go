@@ -42,7 +42,7 @@ func startJob(ctx context.Context, c *client.Client, claims ...client.Claim) <-c
 
 func once(value string) client.Claim { return client.Lock("a", client.Once(value)) }
 
-var latest = client.Lock("a", client.Latest())
+func latest(version int64) client.Claim { return client.Lock("a", client.Latest(version)) }
 
 func readKey(t *testing.T, c *client.Client, key string) string {
 	t.Helper()
@@ -57,16 +57,19 @@ func TestSkipOptionsRefuseMisuse(t *testing.T) {
 			claims []client.Claim
 			want   string
 		}{
-			{[]client.Claim{latest, client.Lock("b")}, `exactly one exclusive lock, but the job has \["a" "b"\]`},
+			{[]client.Claim{once("v"), client.Lock("b", client.Once("v"))}, `only one lock .* but "a" has it too`},
+			{[]client.Claim{latest(0)}, "must be positive, such as a build number, got 0"},
+			{[]client.Claim{latest(-1)}, "must be positive"},
+			{[]client.Claim{client.Lock("a", client.Shared(), client.Latest(1))}, "this claim is shared"},
 			{[]client.Claim{client.Lock("a", client.Limit(1), client.Once("v"))}, "this claim is shared"},
-			{[]client.Claim{client.Lock("a", client.Latest(), client.NoWait())}, "would refuse the newest job"},
-			{[]client.Claim{latest, client.Lock("b", client.Shared(), client.MaxQueue(1))}, "would refuse"},
+			{[]client.Claim{client.Lock("a", client.Latest(1), client.NoWait())}, "would refuse the newest job"},
+			{[]client.Claim{latest(1), client.Lock("b", client.Shared(), client.MaxQueue(1))}, "would refuse"},
 			{[]client.Claim{once("v"), once("w")}, `named twice, as exclusive with Once\("v"\)`},
-			{[]client.Claim{latest, client.Lock("a")}, `named twice, as exclusive with Latest\(\)`},
+			{[]client.Claim{latest(1), latest(2)}, `named twice, as exclusive with Latest\(1\)`},
 			{[]client.Claim{once("")}, "1 to 64 bytes"},
 			{[]client.Claim{once(strings.Repeat("é", 33))}, "1 to 64 bytes"},
-			{[]client.Claim{once("a\nb")}, "1 to 64 bytes"},
-			{[]client.Claim{once("\xff")}, "1 to 64 bytes"},
+			{[]client.Claim{once("a\nb")}, "without control characters"},
+			{[]client.Claim{once("\xff")}, "must be UTF-8"},
 		} {
 			err := c.WithLocks(t.Context(), test.claims, nil)
 			wantError(t, err, client.ErrInvalidArgument)
@@ -74,13 +77,13 @@ func TestSkipOptionsRefuseMisuse(t *testing.T) {
 		}
 
 		s := open(t, c, "s")
-		_, err := s.Acquire(t.Context(), "a", client.Latest())
+		_, err := s.Acquire(t.Context(), "a", client.Once("v"))
 		wantMessage(t, err, "invalid argument: .* only to WithLock")
 		acquire(t, open(t, c, "blocker"), "0")
 		_, err = s.AcquireAll(timeout(t, time.Hour), client.Lock("0"), once("v"))
 		wantMessage(t, err, "invalid argument: .* only to WithLock")
-		_, err = c.NewSession(t.Context(), "s", client.Metadata(map[string]string{"lkactor.rank": "1"}))
-		wantMessage(t, err, "invalid argument: .* reserved")
+		_, err = s.Acquire(t.Context(), "a", client.Latest(0))
+		wantMessage(t, err, "invalid argument: .* must be positive")
 	})
 }
 
@@ -110,7 +113,6 @@ func TestOnceRepeatsOnlyFailures(t *testing.T) {
 		wantEqual(t, "after the success", outcome(t.Context(), c, withHold), "skipped")
 		wantLock(t, c, "a", "")
 		wantEqual(t, "another value", outcome(t.Context(), c, once("w")), "ran")
-		wantEqual(t, "probe", readKey(t, c, "lkactor.probe"), "")
 	})
 }
 
@@ -135,7 +137,7 @@ func TestOnceKeepsLastThousandValues(t *testing.T) {
 
 func TestOnceHoldsItsLockUntilTheWorkEnds(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
-		claims := []client.Claim{once("v"), client.Lock("b", client.Shared())}
+		claims := []client.Claim{once("v"), client.Lock("b", client.Latest(1))}
 		check(t, c.WithLocks(t.Context(), claims, func(ctx context.Context, g *client.Group) error {
 			wantError(t, g.Lease("a").Release(ctx), client.ErrInvalidArgument)
 			wantError(t, g.Abandon(ctx), client.ErrInvalidArgument)
@@ -163,83 +165,76 @@ func intercept(
 	})
 }
 
-// Otherwise the successor's list, which lacks that value, would overwrite a record that was
-// reported as written.
-func TestStalledJobCannotRecordAfterSuccessorHasRead(t *testing.T) {
-	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
-		resume := make(chan struct{})
-		stalled := inBackground(func() error {
-			return c.WithLock(t.Context(), "a", func(_ context.Context, l *client.Lease) error {
-				revoke(t, c, l, true)
-				<-resume
-				return nil
-			}, client.Once("v"))
-		})
-		successor := intercept(t, engine, func(req *pb.Request, forward func() *pb.Response) *pb.Response {
-			resp := forward()
-			if req.GetRead() != nil {
-				close(resume)
-				wantError(t, <-stalled, client.ErrNotRecorded, client.ErrStaleToken, client.ErrLeaseLost)
-			}
-			return resp
-		})
-		wantEqual(t, "successor", outcome(t.Context(), successor, once("w")), "ran")
+func TestStalledJobCannotRecordAfterItsSuccessor(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		err := c.WithLock(t.Context(), "a", func(_ context.Context, l *client.Lease) error {
+			revoke(t, c, l, true)
+			wantEqual(t, "successor", outcome(t.Context(), c, once("w")), "ran")
+			return nil
+		}, client.Once("v"))
+		wantError(t, err, client.ErrNotRecorded, client.ErrStaleToken, client.ErrLeaseLost)
+		wantEqual(t, "values", readKey(t, c, "lkactor.once"), "w")
 	})
 }
 
-func TestJobThatIsOvertakenBeforeItsWorkDoesNotStart(t *testing.T) {
-	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
-		overtaken := intercept(t, engine, func(req *pb.Request, forward func() *pb.Response) *pb.Response {
-			if req.GetRead() != nil {
-				_, err := c.Revoke(t.Context(), "a", 1, true)
-				check(t, err)
-				wantEqual(t, "successor", outcome(t.Context(), c, once("w")), "ran")
-			}
-			return forward()
-		})
-		err := overtaken.WithLock(t.Context(), "a", nil, client.Once("v"))
-		wantError(t, err, client.ErrLeaseLost, client.ErrRevoked)
-	})
-}
-
-func TestWorkDoesNotStartWithoutRightToRecord(t *testing.T) {
-	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
-		denied := intercept(t, engine, func(req *pb.Request, forward func() *pb.Response) *pb.Response {
-			if req.GetWrite() != nil {
-				return (&pb.Error{Reason: pb.Reason_REASON_PERMISSION_DENIED}).Response()
-			}
-			return forward()
-		})
-		for _, option := range []client.Option{client.Latest(), client.Once("v")} {
-			err := denied.WithLock(t.Context(), "a", nil, option, client.MinHold(time.Hour))
-			wantError(t, err, client.ErrPermissionDenied)
+func TestWorkDoesNotStartWithoutRoomToRecord(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		engine := startEngineOn(t, newSystem(), actors.Config{Quota: actors.Quota{StoredBytes: 100}})
+		c := newClient(t, transportOf(engine).RoundTrip)
+		for _, option := range []client.Option{client.Latest(1), client.Once("v")} {
+			err := c.WithLock(t.Context(), "a", nil, option, client.MinHold(time.Hour))
+			wantError(t, err, client.ErrLimitExceeded)
 			wantLock(t, c, "a", "")
 		}
 	})
 }
 
+func TestJobThatDoesNotRunLeavesNoMinHoldOnItsOtherLocks(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		wantEqual(t, "first job", outcome(t.Context(), c, client.Lock("a", client.Latest(2), client.Once("v"))), "ran")
+		earlier := client.Lock("0", client.MinHold(time.Hour))
+		wantEqual(t, "same value", outcome(t.Context(), c, earlier, once("v")), "skipped")
+		wantLock(t, c, "0", "")
+		wantEqual(t, "older version", outcome(t.Context(), c, earlier, latest(1)), "replaced")
+		wantLock(t, c, "0", "")
+	})
+}
+
+func TestReplacedErrorNamesBothVersions(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
+		acquire(t, open(t, c, "holder"), "a", client.Latest(5))
+		err := <-startAcquire(t.Context(), open(t, c, "old"), "a", client.Latest(4))
+		wantMessage(t, err, `^acquire "a": version 4 was replaced by version 5; .* "lkactor latest reset"$`)
+
+		link, flaky := newLink(t, transportOf(engine))
+		prompt := startAcquire(t.Context(), open(t, c, "prompt"), "a", client.Latest(6))
+		late := startAcquire(t.Context(), open(t, flaky, "late"), "a", client.Latest(6))
+		link.dropResponses.Store(true)
+		<-startAcquire(timeout(t, time.Second), open(t, c, "impatient"), "a", client.Latest(7))
+		link.dropResponses.Store(false)
+		wantMessage(t, <-prompt, `^acquire "a": version 6 was replaced by version 7$`)
+		wantMessage(t, <-late, "version 6 was replaced by a higher version, which is no longer queued")
+	})
+}
+
 func TestRecordsAreRetriedFor30Seconds(t *testing.T) {
 	for _, test := range []struct {
-		option client.Option
 		outage time.Duration
 		want   string
 	}{
-		{client.Once("v"), 15 * time.Second, "^ran$"},
-		{client.Latest(), 15 * time.Second, "^ran$"},
-		{client.Once("v"), time.Hour, `^the work succeeded, but "v" could not be recorded, so it may be repeated`},
-		{client.Latest(), time.Hour, "^the work has run, but its start could not be recorded"},
+		{15 * time.Second, "^ran$"},
+		{time.Hour, `^the work succeeded, but "v" could not be recorded, so it may be repeated`},
 	} {
 		inBubble(t, func(t *testing.T, engine *actors.Engine, _ *client.Client) {
 			start := time.Now()
 			c := intercept(t, engine, func(req *pb.Request, forward func() *pb.Response) *pb.Response {
-				isRecord := req.GetWrite() != nil && req.GetWrite().Key != "lkactor.probe"
-				if isRecord && time.Since(start) < test.outage {
+				if req.GetMarkDone() != nil && time.Since(start) < test.outage {
 					return nil
 				}
 				return forward()
 			})
 			// The end of the caller's context does not stop the record.
-			got := outcome(timeout(t, time.Second), c, client.Lock("a", test.option))
+			got := outcome(timeout(t, time.Second), c, once("v"))
 			wantMessage(t, errors.New(got), test.want)
 			wantBetween(t, "duration", time.Since(start), min(test.outage, 30*time.Second), 31*time.Second)
 		})
@@ -253,34 +248,25 @@ func TestLatestReplacesOnlyWaitersWithTheOption(t *testing.T) {
 			return c.WithLock(t.Context(), "a", func(ctx context.Context, _ *client.Lease) error {
 				<-finish
 				return ctx.Err()
-			}, client.Latest())
+			}, client.Latest(1))
 		})
-		withHold := client.Lock("a", client.Latest(), client.MinHold(time.Hour))
+		withHold := client.Lock("a", client.Latest(2), client.MinHold(time.Hour))
 		first := startJob(t.Context(), c, withHold)
 		plain := startJob(t.Context(), c, client.Lock("a"))
 		second := startJob(t.Context(), c, withHold)
-		newest := startJob(t.Context(), c, latest)
+		newest := startJob(t.Context(), c, latest(3))
 		lastPlain := startJob(t.Context(), c, client.Lock("a"))
+		wantEqual(t, "before the lock is free", <-first+" "+<-second, "replaced replaced")
 
 		close(finish)
 		check(t, <-running)
 		var got string
-		took := elapsed(func() { got = strings.Join([]string{<-first, <-plain, <-second, <-newest, <-lastPlain}, " ") })
-		wantEqual(t, "outcomes", got, "replaced ran replaced ran ran")
+		took := elapsed(func() { got = strings.Join([]string{<-plain, <-newest, <-lastPlain}, " ") })
+		wantEqual(t, "outcomes", got, "ran ran ran")
 		wantEqual(t, "duration", took, 0)
 		wantLock(t, c, "a", "")
-		wantEqual(t, "a later job", outcome(t.Context(), c, latest), "ran")
-	})
-}
-
-func TestLatestGivesWayToJobThatWaitsForEarlierLock(t *testing.T) {
-	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
-		holder := acquire(t, open(t, c, "holder"), "a")
-		pool := client.Lock("0-pool", client.Limit(1))
-		older := startJob(t.Context(), c, pool, latest)
-		newer := startJob(t.Context(), c, pool, latest)
-		check(t, holder.Release(t.Context()))
-		wantEqual(t, "outcomes", <-older+" "+<-newer, "replaced ran")
+		wantEqual(t, "the same version", outcome(t.Context(), c, latest(3)), "ran")
+		wantEqual(t, "an older version", outcome(t.Context(), c, latest(2)), "replaced")
 	})
 }
 
@@ -292,24 +278,6 @@ func distant(t *testing.T, engine *actors.Engine, delay time.Duration) *client.C
 	})
 }
 
-func TestLatestGivesWayToJobThatIsBetweenItsLocks(t *testing.T) {
-	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
-		holder := acquire(t, open(t, c, "holder"), "a")
-		pool := client.Lock("0-pool", client.Limit(2))
-		const delay = time.Second
-		older := startJob(t.Context(), c, pool, latest)
-		newer := startJob(t.Context(), distant(t, engine, delay), pool, latest)
-		eventually(t, "the newer job to get a slot", func() bool {
-			lock, _ := c.GetLock(t.Context(), "0-pool")
-			return lock.GetHolderCount() == 2
-		})
-		check(t, holder.Release(t.Context()))
-		wantEqual(t, "outcomes", <-older+" "+<-newer, "replaced ran")
-		time.Sleep(time.Minute) // for requests that are under way
-	})
-}
-
-// A pass through the queue takes longer than the time between two arrivals.
 func TestLatestMakesProgressWhileJobsKeepArriving(t *testing.T) {
 	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
 		holder := acquire(t, open(t, c, "holder"), "a")
@@ -319,42 +287,16 @@ func TestLatestMakesProgressWhileJobsKeepArriving(t *testing.T) {
 			if second == 15 {
 				check(t, holder.Release(t.Context()))
 			}
-			jobs = append(jobs, startJob(t.Context(), far, latest))
+			jobs = append(jobs, startJob(t.Context(), far, latest(int64(second+1))))
 			time.Sleep(time.Second)
 		}
 		var outcomes []string
 		for _, job := range jobs {
 			outcomes = append(outcomes, <-job)
 		}
-		if first := slices.Index(outcomes, "ran"); first < 14 || first > 35 || outcomes[59] != "ran" {
+		if first := slices.Index(outcomes, "ran"); first != 14 || outcomes[59] != "ran" {
 			t.Errorf("the outcomes are %q", outcomes)
 		}
-	})
-}
-
-func TestJobThatStandsByEndsLikeWaiter(t *testing.T) {
-	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
-		blocker := acquire(t, open(t, c, "blocker"), "1-other")
-		pool := client.Lock("0-pool", client.Limit(4))
-		holder := acquire(t, open(t, c, "holder"), "a")
-		impatient := inBackground(func() error {
-			return c.WithLocks(timeout(t, time.Minute), []client.Claim{pool, latest}, nil)
-		})
-		_, closing := newLink(t, transportOf(engine))
-		closed := inBackground(func() error { return closing.WithLocks(t.Context(), []client.Claim{pool, latest}, nil) })
-		patient := startJob(t.Context(), c, pool, latest)
-		newest := startJob(timeout(t, time.Hour), c, pool, client.Lock("1-other", client.Shared()), latest)
-		check(t, holder.Release(t.Context()))
-
-		wantError(t, <-impatient, context.DeadlineExceeded, client.ErrLocked)
-		wantLock(t, c, "a", "")
-		check(t, closing.Close())
-		err := <-closed
-		wantError(t, err, client.ErrClosed)
-		wantOtherError(t, err, client.ErrLocked)
-		wantMessage(t, errors.New(<-newest), "deadline exceeded")
-		wantEqual(t, "the last live job", <-patient, "ran")
-		check(t, blocker.Release(t.Context()))
 	})
 }
 
@@ -374,21 +316,21 @@ func TestSkippedJobReplacesNone(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		wantEqual(t, "first job", outcome(t.Context(), c, once("v")), "ran")
 		holder := acquire(t, open(t, c, "holder"), "a")
-		older := startJob(t.Context(), c, latest)
-		newer := startJob(t.Context(), c, client.Lock("a", client.Latest(), client.Once("v")))
+		older := startJob(t.Context(), c, latest(1))
+		newer := startJob(t.Context(), c, client.Lock("a", client.Latest(2), client.Once("v")))
 		check(t, holder.Release(t.Context()))
 		wantEqual(t, "outcomes", <-older+" "+<-newer, "ran skipped")
 	})
 }
 
-func TestLatestKeepsItsRankInNewSession(t *testing.T) {
+func TestLatestKeepsItsVersionInNewSession(t *testing.T) {
 	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
 		holder := acquire(t, open(t, c, "holder"), "a")
 		link, flaky := newLink(t, transportOf(engine))
-		older := startJob(t.Context(), flaky, latest)
-		newer := startJob(t.Context(), c, latest)
+		older := startJob(t.Context(), flaky, latest(1))
 		link.dropRequests.Store(true)
 		time.Sleep(2 * defaultTTL)
+		newer := startJob(t.Context(), c, latest(2))
 		link.dropRequests.Store(false)
 		time.Sleep(defaultTTL)
 		check(t, holder.Release(t.Context()))
@@ -396,24 +338,8 @@ func TestLatestKeepsItsRankInNewSession(t *testing.T) {
 	})
 }
 
-func TestLatestIgnoresRecordThatIsNotFromJob(t *testing.T) {
-	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
-		for record, want := range map[string]string{
-			"garbage":                   "ran",
-			`{"age": "999", "new": 1}`:  "replaced",
-			`{"age": "999", "name": 7}`: "ran",
-			`{"age": "999", "metadata": {"lkactor.rank": "1"}}`: "ran",
-		} {
-			check(t, c.WithLock(t.Context(), "a", func(ctx context.Context, l *client.Lease) error {
-				return c.Write(ctx, "a", "lkactor.latest", record, l.Token())
-			}))
-			wantEqual(t, record, outcome(t.Context(), c, latest), want)
-		}
-	})
-}
-
 // A newer job dies at each of its requests in turn, before or after that arrives. The older job
-// must then run, unless the newer one has started, and so must a retry unless that has succeeded.
+// must run unless the newer request has arrived, and a retry must run unless the work has succeeded.
 func TestJobDiesAtEveryStep(t *testing.T) {
 	for _, arrives := range []bool{false, true} {
 		died := true
@@ -424,7 +350,7 @@ func TestJobDiesAtEveryStep(t *testing.T) {
 				died = dieAtStep(t, engine, c, step, arrives)
 			})
 		}
-		if step < 12 {
+		if step < 5 {
 			t.Errorf("the job had only %d steps", step)
 		}
 	}
@@ -433,7 +359,7 @@ func TestJobDiesAtEveryStep(t *testing.T) {
 // dieAtStep reports whether the job got as far as the step.
 func dieAtStep(t *testing.T, engine *actors.Engine, c *client.Client, step int32, arrives bool) bool {
 	holder := acquire(t, open(t, c, "holder"), "a")
-	older := startJob(t.Context(), c, latest)
+	older := startJob(t.Context(), c, latest(1))
 
 	var requests atomic.Int32
 	victim := intercept(t, engine, func(_ *pb.Request, forward func() *pb.Response) *pb.Response {
@@ -452,15 +378,18 @@ func dieAtStep(t *testing.T, engine *actors.Engine, c *client.Client, step int32
 			started = true
 			synctest.Wait()
 			return nil
-		}, client.Latest(), client.Once("v"))
+		}, client.Latest(2), client.Once("v"))
 	})
 	check(t, holder.Release(t.Context()))
 	err := <-result
 
 	got := <-older
-	if got != "ran" && (got != "replaced" || !started) {
-		t.Errorf("step %d: the older job's outcome is %q, and the newer one started: %v", step, got, started)
+	const acquireStep = 2
+	want := "ran"
+	if step > acquireStep || step == acquireStep && arrives {
+		want = "replaced"
 	}
+	wantEqual(t, fmt.Sprint("the older job at step ", step), got, want)
 	retry := outcome(t.Context(), c, once("v"))
 	mayRun := retry == "ran" && err != nil
 	if !mayRun && (retry != "skipped" || !started) {

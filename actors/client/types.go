@@ -106,6 +106,10 @@ const (
 	CauseSessionExpired Cause = pb.Cause_CAUSE_SESSION_EXPIRED
 	// CauseSessionClosed means that the session was closed.
 	CauseSessionClosed Cause = pb.Cause_CAUSE_SESSION_CLOSED
+	// CauseReplaced means that a higher version replaced the request; see [Latest].
+	CauseReplaced Cause = pb.Cause_CAUSE_REPLACED
+	// CauseDone means that the work had already succeeded for the request's value; see [Once].
+	CauseDone Cause = pb.Cause_CAUSE_DONE
 )
 
 // An Error is a failure that the service reported, with a [Reason] and a message. See [pb.Error]

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-
-	"github.com/leasekeeper/lkactor/actors/internal/skip"
 )
 
 // WithLock opens a session named after the program, acquires the lock, calls fn and closes the
@@ -52,16 +50,12 @@ func (c *Client) WithLocks(ctx context.Context, claims []Claim, fn func(context.
 
 // runSession runs the job in a new session, and reports whether it got as far as calling fn.
 func (p *plan) runSession(ctx context.Context, fn func(context.Context, *Group) error) (called bool, err error) {
-	s, err := p.NewSession(ctx, filepath.Base(os.Args[0]))
+	s, err := p.client.NewSession(ctx, filepath.Base(os.Args[0]))
 	if err != nil {
 		return false, err
 	}
 	err = s.TransactAndClose(ctx, func(ctx context.Context, g *Group) error {
-		err := p.Acquire(ctx, g)
-		if errors.Is(err, skip.ErrDone) {
-			return nil
-		}
-		if err != nil {
+		if skipped, err := p.Acquire(ctx, g); skipped || err != nil {
 			return err
 		}
 		called = true
@@ -78,7 +72,6 @@ func (p *plan) work(ctx context.Context, g *Group, fn func(context.Context, *Gro
 			err = failure
 		}
 	}()
-	p.Started()
 	err = fn(ctx, g)
 	succeeded = err == nil
 	return err

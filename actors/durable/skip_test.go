@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
 
@@ -52,18 +53,28 @@ func launchTask(t *testing.T, cl *client.Client, claim client.Claim, work func()
 	return result
 }
 
-// An interruption is a transport that changes the leader when a job first writes a key. The write
-// is applied, but the job does not learn that.
+// An interruption is a transport that changes the leader at the first response that matches a step.
+// The request has been applied, but the job does not learn that.
 type interruption struct {
 	*cluster
-	key    string
+	at     step
 	depose func()
 	done   atomic.Bool
 }
 
+// A step is the status of an acquire, such as "GRANTED", or "MarkDone".
+type step string
+
+func (s step) matches(resp *pb.Response) bool {
+	if resp.GetMarkDone() != nil {
+		return s == "MarkDone"
+	}
+	return resp.GetAcquire().GetStatus().String() == "ACQUIRE_STATUS_"+string(s)
+}
+
 func (i *interruption) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Response, error) {
 	resp, err := i.cluster.RoundTrip(ctx, req)
-	if req.GetWrite().GetKey() != i.key || i.done.Swap(true) {
+	if !i.at.matches(resp) || i.done.Swap(true) {
 		return resp, err
 	}
 	i.depose()
@@ -71,47 +82,55 @@ func (i *interruption) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Resp
 }
 
 // compete queues jobs behind a holder, and then lets them run. The leader changes when one of them
-// first writes the key. compete returns the jobs' errors in their order of arrival, and the indexes
+// first reaches the step. compete returns the jobs' errors in their order of arrival, and the indexes
 // of those that ran.
-func compete(t *testing.T, launch launcher, opt client.Option, key, change string) (errs []error, ran []int) {
+func compete(t *testing.T, launch launcher, opt func(int) client.Option, at step, change string) ([]error, []int) {
 	c := newCluster(t, Config{})
 	old := c.leader()
-	old.acquire("L")
-	transport := &interruption{cluster: c, key: key, depose: func() { leaderChanges[change](c, old) }}
+	transport := &interruption{cluster: c, at: at, depose: func() { leaderChanges[change](c, old) }}
 	cl := client.New(transport)
 	defer cl.Close()
+
+	holder, err := cl.NewSession(t.Context(), "holder")
+	must(t, err)
+	transport.done.Store(true) // the holder's grant is not a step of a job
+	_, err = holder.Acquire(t.Context(), "L")
+	must(t, err)
+	transport.done.Store(false)
 
 	runs := make(chan int, competitors)
 	var results []<-chan error
 	for i := range competitors {
-		results = append(results, launch(t, cl, client.Lock("L", opt), func() { runs <- i }))
+		results = append(results, launch(t, cl, client.Lock("L", opt(i)), func() { runs <- i }))
 		synctest.Wait()
 	}
-	equal(t, "waiters", old.lock("L").WaiterCount, competitors)
-	old.do(&pb.RevokeRequest{Lock: "L", Token: 1, Force: true})
+	time.Sleep(10 * time.Second) // lets all jobs arrive, even during an election
+	must(t, holder.Close())
 
+	var errs []error
 	for _, result := range results {
 		errs = append(errs, <-result)
 	}
 	close(runs)
+	var ran []int
 	for i := range runs {
 		ran = append(ran, i)
 	}
 	equal(t, "the leader has changed", transport.done.Load() && c.leader() != old, true)
+	equal(t, "grants, with that of the holder", c.leader().lock("L").LastToken, 2)
 	return errs, ran
 }
 
-// forEachInterruption runs a test for both kinds of job and each kind of leader change: once while
-// a job checks that it may write, and once while it writes its record to the key.
-func forEachInterruption(t *testing.T, record string, test func(t *testing.T, launch launcher, key, change string)) {
+// forEachInterruption runs a test for both kinds of job, each step and each kind of leader change.
+func forEachInterruption(t *testing.T, steps []step, test func(t *testing.T, launch launcher, at step, change string)) {
 	changes := slices.Collect(maps.Keys(leaderChanges))
 	if testing.Short() {
 		changes = []string{"crash"}
 	}
 	for kind, launch := range map[string]launcher{"WithLocks": launchFunc, "Task": launchTask} {
-		for _, key := range []string{"lkactor.probe", record} {
+		for _, at := range steps {
 			for _, change := range changes {
-				runBubble(t, fmt.Sprint(kind, "/", key, "/", change), func(t *testing.T) { test(t, launch, key, change) })
+				runBubble(t, fmt.Sprint(kind, "/", at, "/", change), func(t *testing.T) { test(t, launch, at, change) })
 			}
 		}
 	}
@@ -119,8 +138,8 @@ func forEachInterruption(t *testing.T, record string, test func(t *testing.T, la
 
 func TestOnceAcrossLeaderChange(t *testing.T) {
 	t.Parallel()
-	forEachInterruption(t, "lkactor.once", func(t *testing.T, launch launcher, key, change string) {
-		errs, ran := compete(t, launch, client.Once("v"), key, change)
+	forEachInterruption(t, []step{"GRANTED", "MarkDone"}, func(t *testing.T, launch launcher, at step, change string) {
+		errs, ran := compete(t, launch, func(int) client.Option { return client.Once("v") }, at, change)
 		must(t, errors.Join(errs...))
 		equal(t, "jobs that ran", fmt.Sprint(ran), "[0]")
 	})
@@ -128,9 +147,9 @@ func TestOnceAcrossLeaderChange(t *testing.T) {
 
 func TestLatestAcrossLeaderChange(t *testing.T) {
 	t.Parallel()
-	forEachInterruption(t, "lkactor.latest", func(t *testing.T, launch launcher, key, change string) {
+	forEachInterruption(t, []step{"REPLACED", "GRANTED"}, func(t *testing.T, launch launcher, at step, change string) {
 		const newest = competitors - 1
-		errs, ran := compete(t, launch, client.Latest(), key, change)
+		errs, ran := compete(t, launch, func(i int) client.Option { return client.Latest(int64(i + 1)) }, at, change)
 		must(t, errs[newest])
 		for i, err := range errs[:newest] {
 			if !errors.Is(err, client.ErrReplaced) {

@@ -13,10 +13,9 @@ const childName = "actor"
 // A child is one run of a task's actor. The worker creates it and sends it to the job, which owns
 // it until it closes ended or stops the worker.
 type child struct {
-	ctx     context.Context // the group's; the actor is stopped when it is canceled
-	props   *actor.Props
-	spawned func() // called once the actor exists
-	ended   chan struct{}
+	ctx   context.Context // the group's; the actor is stopped when it is canceled
+	props *actor.Props
+	ended chan struct{}
 
 	failure   *PanicError // the first one
 	completed bool        // the actor stopped before ctx was canceled
@@ -40,7 +39,6 @@ func (c *child) spawn(job actor.Context) bool {
 		c.failure = &PanicError{Value: err}
 		return false
 	}
-	c.spawned()
 
 	system := job.ActorSystem()
 	stopSent := make(chan struct{})

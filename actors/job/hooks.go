@@ -17,9 +17,7 @@ var (
 
 // A plan takes a job through the steps around its work. Package client documents its methods.
 type plan interface {
-	NewSession(ctx context.Context, name string, opts ...client.SessionOption) (*client.Session, error)
-	Acquire(ctx context.Context, g *client.Group) error
-	Started()
+	Acquire(ctx context.Context, g *client.Group) (skipped bool, err error)
 	Finish(g *client.Group, succeeded bool) error
 }
 

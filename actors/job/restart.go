@@ -19,7 +19,7 @@ type restartState struct {
 
 // progress is what a job's workers pass on to each other. Each owns it until it has ended.
 type progress struct {
-	plan     plan // keeps the job's place in the order of arrival; nil until a worker needs it
+	plan     plan // nil until a worker needs it
 	attempts int
 	waited   time.Duration
 }

@@ -3,6 +3,7 @@ package job_test
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"testing"
 
 	"github.com/asynkron/protoactor-go/actor"
@@ -82,10 +83,10 @@ func TestOnlyNewestTaskRuns(t *testing.T) {
 			runs = 0
 			p := h.newParent()
 			holder := h.hold("holder", "a")
-			task.Locks = []client.Claim{client.Lock("a", client.Latest())}
 			const jobs = 50
-			for i := range jobs {
+			for _, i := range rand.Perm(jobs) {
 				task.Name = fmt.Sprint("job-", i)
+				task.Locks = []client.Claim{client.Lock("a", client.Latest(int64(i+1))), client.Lock("b")}
 				p.run(task)
 			}
 			check(t, holder.Release(t.Context()))
@@ -95,34 +96,22 @@ func TestOnlyNewestTaskRuns(t *testing.T) {
 			delete(results, "job-49")
 			for _, done := range results {
 				wantError(t, done.Err, client.ErrReplaced)
-				wantEqual(t, "error", fmt.Sprint(done.Err), `acquire "a": replaced by the newer job "job-49"`)
 			}
 			wantEqual(t, kind+" runs", runs, 1)
 		})
 	}
 }
 
-func TestTaskWhoseActorIsNeverSpawnedReplacesNone(t *testing.T) {
+func TestRestartedTaskDoesNotFollowHigherVersion(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
-		holder := h.hold("holder", "a")
-		locks := []client.Claim{client.Lock("a", client.Latest())}
-		p.run(job.Task{Name: "older", Locks: locks, Func: func(context.Context, *client.Group) error { return nil }})
-		p.run(job.Task{Name: "newer", Locks: locks, Actor: func(*client.Group) *actor.Props { return nil }})
-		check(t, holder.Release(t.Context()))
-		check(t, p.results(2)["older"].Err)
-	})
-}
-
-func TestRestartedTaskKeepsItsRank(t *testing.T) {
-	inBubble(t, func(t *testing.T, h *harness) {
-		p := h.newParent()
-		locks := []client.Claim{client.Lock("a", client.Latest())}
+		locks := []client.Claim{client.Lock("a", client.Latest(1))}
 		fail := make(chan struct{})
 		p.run(job.Task{Name: "older", Locks: locks, Func: func(context.Context, *client.Group) error {
 			<-fail
 			panic("failure")
 		}})
+		locks = []client.Claim{client.Lock("a", client.Latest(2))}
 		p.run(job.Task{Name: "newer", Locks: locks, Func: func(context.Context, *client.Group) error { return nil }})
 		close(fail)
 		results := p.results(2)

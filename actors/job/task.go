@@ -21,8 +21,7 @@ type Task struct {
 	// claims count once. If two claims on a lock differ, the job fails with
 	// [client.ErrInvalidArgument].
 	//
-	// With [client.Latest] on its lock, a task gives way to those that reach the service later. Jobs
-	// that are spawned together reach it in any order, so spawn only the newest of them. With
+	// With [client.Latest] on a lock, a task is replaced by those with higher versions. With
 	// [client.Once], a task is skipped if it has already succeeded for a value.
 	Locks []client.Claim
 
@@ -33,7 +32,7 @@ type Task struct {
 	// Func does the work, on its own goroutine. g has the leases on Locks, and Func may acquire
 	// more through it, in any order. ctx is canceled when a lease is lost or the job is stopped.
 	//
-	// Func may also release a lease early and go on, unless it has Latest or Once; see
+	// Func may also release a lease early and go on, unless it has Once; see
 	// [client.Group]. The job then cannot report a forced revocation of that lease since the last
 	// keepalive.
 	//
@@ -95,8 +94,8 @@ type Done struct {
 	//   - [context.DeadlineExceeded] if the Timeout passed;
 	//   - [context.Canceled] if the job was stopped while it was waiting, or running an actor;
 	//   - [client.ErrLocked] if a lock was not free in time;
-	//   - [client.ErrReplaced] if a newer job with [client.Latest] has started;
-	//   - [client.ErrNotRecorded] if the work succeeded, but Latest or Once could not record that.
+	//   - [client.ErrReplaced] if a higher version of [client.Latest] is queued or has run;
+	//   - [client.ErrNotRecorded] if the work succeeded, but Once could not record that.
 	//
 	// A job that was interrupted never reports ErrLocked, which could pass for "another job has done
 	// it". Err matches the cause of the interruption instead. That is [client.ErrDeadlock] for a

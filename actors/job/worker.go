@@ -13,7 +13,6 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/internal/skip"
 )
 
 const (
@@ -148,7 +147,7 @@ func (w *worker) runSession(ctx context.Context) error {
 	start := time.Now()
 	// A client logs nothing by default, but an actor system always has a logger.
 	opts := append(slices.Clip(w.opts), jobLogger(w.log))
-	session, err := w.progress.plan.NewSession(waitCtx, w.task.Name, opts...)
+	session, err := w.client.NewSession(waitCtx, w.task.Name, opts...)
 	w.progress.waited += time.Since(start)
 	if err != nil {
 		return err
@@ -175,7 +174,6 @@ func (w *worker) attempt(ctx context.Context, g *client.Group) error {
 	}
 	w.called = false
 	err := w.acquireLocks(ctx, g)
-	w.skipped = errors.Is(err, skip.ErrDone)
 	if w.skipped {
 		return nil
 	}
@@ -194,7 +192,8 @@ func (w *worker) attempt(ctx context.Context, g *client.Group) error {
 func (w *worker) acquireLocks(ctx context.Context, g *client.Group) error {
 	waitCtx, cancel := w.waitContext(ctx)
 	defer cancel()
-	err := w.progress.plan.Acquire(waitCtx, g)
+	skipped, err := w.progress.plan.Acquire(waitCtx, g)
+	w.skipped = skipped
 	return notLockedIfCanceled(ctx, err)
 }
 
@@ -239,7 +238,6 @@ func (w *worker) work(ctx context.Context, g *client.Group) error {
 	defer disarm()
 
 	if w.task.Func != nil {
-		w.progress.plan.Started()
 		return w.task.Func(ctx, g)
 	}
 	return w.runChild(ctx, g, stopping.Done(), func() { markStopping(errActorStopping) })
@@ -271,10 +269,9 @@ func (w *worker) runChild(ctx context.Context, g *client.Group, stopping <-chan 
 	}
 	id := w.job.Id + "/" + childName
 	c := &child{
-		ctx:     ctx,
-		props:   onStopping(props, id, markStopping),
-		spawned: w.progress.plan.Started,
-		ended:   make(chan struct{}),
+		ctx:   ctx,
+		props: onStopping(props, id, markStopping),
+		ended: make(chan struct{}),
 	}
 	r := newReaper(w.system, id)
 	defer r.close()

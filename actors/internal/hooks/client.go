@@ -11,7 +11,8 @@ var (
 	Detach        any // func(*Session)
 	TotalWait     any // func(*Session) time.Duration
 	JobLogger     any // func(*slog.Logger) SessionOption
-	NewSessionFor any // func(*Client, context.Context, *skip.Turn, string, ...SessionOption) (*Session, error)
+	RecordsOnce   any // Option
+	MarkDone      any // func(l *Lease, value string, interrupted bool) error
 	NewPlan       any // func(*Client, []Claim) (plan any, err error)
 	NextExtension any // func(*Lease) <-chan struct{}
 	Expire        any // func(*Lease)

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -28,38 +29,39 @@ func awaitWaiters(t *testing.T, c *client.Client, n int) {
 	})
 }
 
-func TestReplacedJobsEndLikeConflicts(t *testing.T) {
+func TestReplacedJobsEndAtOnceAndNeverInSilence(t *testing.T) {
 	sh, _ := newServer(t)
-	running := sh.holder("--lock a --latest")
-	first := sh.waiter("first", "--lock a --latest --min-hold 1h")
-	custom := sh.waiter("custom", "--lock a --latest --conflict-exit-code 9")
-	silent := sh.waiter("silent", "--lock a --latest --conflict-exit-code 0")
-	clearing := sh.start("lkactor once clear a")
-	clearing.await("waiting")
-	newest := sh.waiter("newest", "--lock a --latest --reason v3")
-	// A job whose command cannot start replaces none.
-	broken := sh.start("lkactor run --name broken --lock a --latest -- ./missing")
-	sh.await("lkactor locks", `waiting +\S+ +broken `)
+	running := sh.holder("--lock a --latest 1")
+	first := sh.waiter("first", "--lock a --latest 2 --min-hold 1h")
+	custom := sh.waiter("custom", "--lock a --latest 2 --conflict-exit-code 9")
+	zero := sh.waiter("zero", "--lock a --latest 2 --conflict-exit-code 0")
+	newest := sh.waiter("newest", "--lock a --latest 3")
 
+	const replaced = `^lkactor: "a": version 2 was replaced by version 3\n$`
+	first.exits(75, replaced)
+	custom.exits(9, replaced)
+	zero.exits(0, replaced)
+	sh.run("lkactor run --lock a --latest 2 -- echo ran", 75, replaced)
 	running.finish(0, "")
-	clearing.exits(1, `jobs are waiting for "a" and need its records`)
-	broken.exits(127, "")
-	newest.finish(0, "token=")
-	first.exits(75, `^lkactor: "a": replaced by the newer job newest@\S+\n.* reason="v3"`)
-	custom.exits(9, "replaced by")
-	silent.exits(0, "^$")
+	newest.finish(0, "token=2")
 	sh.run("lkactor run --lock a --wait 0s -- true", 0, "")
 }
 
-func TestRunStandsByUntilWaitElapses(t *testing.T) {
+func TestNewestJobNeverSucceedsByWaitingTooLong(t *testing.T) {
 	sh, _ := newServer(t)
-	sh.holder("--lock b")
-	running := sh.holder("--lock c")
-	older := sh.waiter("older", "--semaphore a=2 --lock c --latest --wait 20s")
-	sh.waiter("newer", "--semaphore a=2 --shared-lock b --lock c --latest")
-	running.finish(0, "")
-	sh.await("lkactor locks | grep -c older", "^0\n")
-	older.exits(75, "within --wait")
+	sh.holder("--lock a")
+	sh.run("lkactor run --lock a --latest 1 --wait 10ms --conflict-exit-code 0 -- true", 75, `"a" is locked`)
+	sh.run("lkactor run --lock a --latest 1 --wait 10ms --conflict-exit-code 9 -- true", 9, `"a" is locked`)
+}
+
+func TestNewestOfSimultaneousJobsRunsLast(t *testing.T) {
+	sh, _ := newServer(t)
+	for round := range 20 {
+		script := fmt.Sprintf(`for v in 1 2 3 4 5; do
+			lkactor run --lock a%[1]d --latest $v -- sh -c "echo $v >>ran%[1]d" 2>/dev/null &
+		done; wait; sort -c ran%[1]d && tail -n 1 ran%[1]d`, round)
+		sh.run(script, 0, "^5\n$")
+	}
 }
 
 func TestRunSucceedsIfLeaseExpiresWhileItRecords(t *testing.T) {
@@ -113,9 +115,9 @@ func TestRunChecksItsQuotaBeforeTheCommand(t *testing.T) {
 	t.Parallel()
 	sh := newShell(t)
 	sh.env = append(sh.env, "LKACTOR_AUTH_FILE=auth.yaml", "LKACTOR_API_KEY_FILE=key")
-	sh.run("lkactor key create etl --role user:a >key; printf '    quota: {stored_bytes: 600}\\n' >>auth.yaml", 0, "")
+	sh.run("lkactor key create etl --role user:a >key; printf '    quota: {stored_bytes: 500}\\n' >>auth.yaml", 0, "")
 	sh.serve("--memory")
-	sh.run("lkactor run --lock a --latest --once v -- echo ran", 69, "^lkactor: .*stored_bytes")
+	sh.run("lkactor run --lock a --latest 1 --once v -- echo ran", 69, "^lkactor: .*stored_bytes")
 	sh.run("lkactor run --lock a --once v -- echo ran", 0, "^ran")
 }
 
@@ -128,15 +130,21 @@ func TestSkippingAcrossLeaderChange(t *testing.T) {
 	observer := dial(t, client.Config{Endpoints: c.endpoints})
 
 	// compete returns the exit codes of the jobs, in their order of arrival.
-	compete := func(flags, script string) (codes []int) {
+	compete := func(flags func(i int) string, script string, grants int64) (codes []int) {
 		c.awaitHealthy()
 		leader := c.await("lkactor cluster status", `(?m)^(\S+) +\S+ +leader`)
 		holder := c.holder("--lock a --ttl 5m")
 		var started []*process
 		for i := range jobs {
-			command := fmt.Sprintf("lkactor run --lock a --ttl 5m --name %d %s -- sh -ec '%s' %[1]d", i, flags, script)
+			command := fmt.Sprintf("lkactor run --lock a --ttl 5m --name %d %s -- sh -ec '%s' %[1]d", i, flags(i), script)
 			started = append(started, c.start(command))
-			awaitWaiters(t, observer, i+1)
+			await(t, fmt.Sprintf("^%d$", i), func() (last string) {
+				lock, _ := observer.GetLock(t.Context(), "a")
+				for _, waiter := range lock.GetWaiters() {
+					last = waiter.Session.Name
+				}
+				return last
+			})
 		}
 
 		before, err := observer.GetLock(t.Context(), "a")
@@ -150,17 +158,22 @@ func TestSkippingAcrossLeaderChange(t *testing.T) {
 		for _, job := range started {
 			codes = append(codes, job.wait())
 		}
+		after, err := observer.GetLock(t.Context(), "a")
+		check(t, err)
+		if got := after.LastToken - before.LastToken; got != grants {
+			t.Errorf("with %s, there were %d grants, want %d", flags(0), got, grants)
+		}
 		c.startMembers("lkactor", leader)
 		return codes
 	}
 
-	codes := compete("--once v", `echo $0 >>once; test $(wc -l <once) -gt 10`)
+	codes := compete(func(int) string { return "--once v" }, `echo $0 >>once; test $(wc -l <once) -gt 10`, 11)
 	c.run("wc -l <once", 0, "^11\n$")
 	if got, want := fmt.Sprint(codes), "["+strings.Repeat("1 ", 10)+strings.Repeat("0 ", jobs-11)+"0]"; got != want {
 		t.Errorf("with --once, the exit codes are %s, want %s", got, want)
 	}
 
-	codes = compete("--latest", `echo $0 >>latest`)
+	codes = compete(func(i int) string { return fmt.Sprint("--latest ", i+1) }, `echo $0 >>latest`, 1)
 	c.run("cat latest", 0, "^49\n$")
 	if got, want := fmt.Sprint(codes), "["+strings.Repeat("75 ", jobs-1)+"0]"; got != want {
 		t.Errorf("with --latest, the exit codes are %s, want %s", got, want)
@@ -176,7 +189,7 @@ func TestRunIsKilledAtEveryStep(t *testing.T) {
 		for killAtStep(sh, c, address, step, arrives) {
 			step++
 		}
-		if step < 12 {
+		if step < 5 {
 			t.Errorf("the job had only %d steps", step)
 		}
 	}
@@ -190,31 +203,30 @@ func killAtStep(sh *shell, c *client.Client, address string, step int, arrives b
 		_, err := os.Stat(filepath.Join(sh.dir, value))
 		return fmt.Sprint(err == nil)
 	}
+	sh.run("lkactor latest reset a", 0, "")
 	session, err := c.NewSession(t.Context(), "holder")
 	check(t, err)
 	_, err = session.Acquire(t.Context(), "a")
 	check(t, err)
-	older := sh.start("lkactor run --lock a --latest --ttl 5m -- true")
+	older := sh.start("lkactor run --lock a --latest 1 --ttl 5m -- true")
 	awaitWaiters(t, c, 1)
 
 	var mu sync.Mutex
 	var victim *process
 	requests := 0
+	var asked atomic.Bool // the victim's acquire has been let through
 	gateway := newGateway(t, address, func(_ http.ResponseWriter, r *http.Request) bool {
 		body, _ := io.ReadAll(r.Body)
 		r.Body = io.NopCloser(bytes.NewReader(body))
 		mu.Lock()
 		defer mu.Unlock()
 		requests++
+		passes := requests < step || requests == step && arrives
+		if passes && bytes.Contains(body, []byte(value)) {
+			asked.Store(true)
+		}
 		if requests != step {
 			return requests < step
-		}
-		if bytes.Contains(body, []byte("lkactor.latest")) && bytes.Contains(body, []byte(`"age"`)) &&
-			!bytes.Contains(body, []byte("lkactor.probe")) {
-			// The command is running, but may not have got far.
-			for deadline := time.Now().Add(testTimeout / 2); started() != "true" && time.Now().Before(deadline); {
-				time.Sleep(10 * time.Millisecond)
-			}
 		}
 		victim.kill()
 		*r = *r.WithContext(context.WithoutCancel(r.Context()))
@@ -222,12 +234,11 @@ func killAtStep(sh *shell, c *client.Client, address string, step int, arrives b
 	})
 	gateway.Start()
 	mu.Lock()
-	victim = sh.start(fmt.Sprintf("lkactor run --server %s --name victim --lock a --latest --once '%s' --ttl 5m "+
+	victim = sh.start(fmt.Sprintf("lkactor run --server %s --name victim --lock a --latest 2 --once '%s' --ttl 5m "+
 		"-- mkdir '%[2]s'", gateway.Listener.Addr(), value))
 	mu.Unlock()
 	await(t, "true", func() string {
-		lock, _ := c.GetLock(t.Context(), "a")
-		return fmt.Sprint(lock.GetWaiterCount() == 2 || exited(victim))
+		return fmt.Sprint(exited(older) || exited(victim))
 	})
 	check(t, session.Close())
 	killed := victim.wait() != 0
@@ -236,8 +247,8 @@ func killAtStep(sh *shell, c *client.Client, address string, step int, arrives b
 		_, _ = c.RevokeSession(t.Context(), s.Info.Id, true) // a late request may have closed it
 	}
 
-	if code := older.wait(); code != 0 && (code != 75 || started() != "true") {
-		t.Errorf("step %s: the older job exited with %d, and the newer one started: %s", value, code, started())
+	if code := older.wait(); code != 0 && (code != 75 || !asked.Load()) {
+		t.Errorf("step %s: the older job exited with %d, and the newer one asked: %v", value, code, asked.Load())
 	}
 	// The second retry never runs. The first must run unless the victim may have recorded its success.
 	retry := fmt.Sprintf("lkactor run --lock a --once '%s' -- echo ran\n", value)
@@ -251,7 +262,6 @@ func killAtStep(sh *shell, c *client.Client, address string, step int, arrives b
 	return killed
 }
 
-// A job that stands by has an idle session.
 func TestRevokingIdleSessionSaysThatItsJobMayStart(t *testing.T) {
 	sh, address := newServer(t)
 	_, err := dial(t, client.Config{Endpoints: []string{address}}).NewSession(t.Context(), "idle")

@@ -4,13 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
+	"github.com/leasekeeper/lkactor/lockactor/record"
 )
 
 // NewOnce returns the command "lkactor once".
@@ -40,10 +41,11 @@ func newOnceList() *cobra.Command {
 	out := cli.NewReporter(cmd)
 	return cli.ClientCommand(cmd, func(ctx context.Context, c *client.Client, args []string) error {
 		lock := args[0]
-		values, err := unsupported.OnceValues(ctx, c, lock)
+		list, _, err := c.Read(ctx, lock, record.OnceKey)
 		if err != nil {
 			return err
 		}
+		values := record.ParseValues(list)
 		if len(values) == 0 && !out.JSON {
 			cli.PrintLine(cmd.ErrOrStderr(), fmt.Sprintf("No values are recorded for %q.", lock))
 		}
@@ -70,71 +72,42 @@ runs. This takes the lock, so it waits for a running job or an acquire.`,
 			return nil
 		},
 	}
-	return removalCommand(cmd, func(ctx context.Context, c *client.Client, l *client.Lease, values []string) ([]string, error) {
-		return values, unsupported.ForgetOnceValues(ctx, c, l, values)
+	return editCommand(cmd, record.OnceKey, func(lock, list string, values []string) (edit, error) {
+		recorded := record.ParseValues(list)
+		for _, value := range values {
+			if !slices.Contains(recorded, value) {
+				return edit{}, fmt.Errorf("%q is not recorded for %q, so nothing was removed", value, lock)
+			}
+		}
+		kept := slices.DeleteFunc(recorded, func(value string) bool { return slices.Contains(values, value) })
+		return removal(lock, values, kept), nil
 	})
 }
 
 func newOnceClear() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "clear LOCK",
-		Short: "Remove all records of a lock",
-		Long: `Remove all that --once and --latest have stored for a lock. The service never
-drops a lock with stored values, so clear a lock that is no longer used. This
-takes the lock, and fails if other jobs are waiting for it.`,
+		Short: "Remove all recorded values of a lock",
+		Long: `Remove all values that --once has recorded for a lock. The service never drops a
+lock with records, so clear a lock that is no longer used. This takes the lock,
+so it waits for a running job or an acquire.`,
 		Example: "  lkactor once clear reports/daily",
 		Args:    cli.ExactArgs(1, "one lock"),
 	}
-	return removalCommand(cmd, func(ctx context.Context, c *client.Client, l *client.Lease, _ []string) ([]string, error) {
-		return unsupported.ClearRecords(ctx, c, l)
+	return editCommand(cmd, record.OnceKey, func(lock, list string, _ []string) (edit, error) {
+		return removal(lock, record.ParseValues(list), nil), nil
 	})
 }
 
-// A removal removes records under a lease. It gets the arguments after the lock, and returns the
-// values that it has removed.
-type removal func(ctx context.Context, c *client.Client, l *client.Lease, args []string) ([]string, error)
-
-// removalCommand makes cmd call remove under the lock that its first argument names. Like run, it
-// waits for the lock without a limit.
-func removalCommand(cmd *cobra.Command, remove removal) *cobra.Command {
-	var conn cli.Connection
-	conn.AddFlags(cmd.Flags())
-	out := cli.NewReporter(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		c, err := conn.Dial(cmd.Context())
-		if err != nil {
-			return err
-		}
-		defer c.Close()
-
-		lock := args[0]
-		notify := func(_ string, resp *client.AcquireResponse) {
-			line := fmt.Sprintf("lkactor: waiting for %q at position %d", lock, resp.Position)
-			if len(resp.Holders) > 0 {
-				line += ", held by " + cli.HolderLabel(resp.Holders[0].Session)
-			}
-			cli.PrintLine(cmd.ErrOrStderr(), line)
-		}
-		var removed []string
-		err = c.WithLock(cmd.Context(), lock, func(ctx context.Context, l *client.Lease) (err error) {
-			removed, err = remove(ctx, c, l, args[1:])
-			return err
-		}, client.OnQueued(notify))
-		switch {
-		case errors.Is(err, client.ErrAlreadyHeld):
-			return &cli.CodeError{Code: cli.ExitUsage, Err: err}
-		case errors.Is(err, client.ErrLeaseLost), errors.Is(err, client.ErrRevoked):
-			return &cli.CodeError{Code: cli.ExitLost, Err: err}
-		case err != nil:
-			return cli.ServiceError(err)
-		}
-
-		noun := "values"
-		if len(removed) == 1 {
-			noun = "value"
-		}
-		result := cli.Fields{"lock": lock, "removed": removed}
-		return out.Print(result, "Removed %d %s from %s.", len(removed), noun, escape.Terminal(lock))
+// removal returns the edit that leaves only the kept values.
+func removal(lock string, removed, kept []string) edit {
+	noun := "values"
+	if len(removed) == 1 {
+		noun = "value"
 	}
-	return cmd
+	return edit{
+		record:  record.FormatValues(kept),
+		fields:  cli.Fields{"lock": lock, "removed": removed},
+		message: fmt.Sprintf("Removed %d %s from %s.", len(removed), noun, escape.Terminal(lock)),
+	}
 }

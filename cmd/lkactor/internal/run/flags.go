@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -45,7 +44,7 @@ type lockFlags struct {
 	meta     []string          // as KEY=VALUE
 	metadata map[string]string // set by complete
 	verbose  bool
-	skip     unsupported.TurnConfig // set only by run
+	skip     skipFlags // set only by run
 }
 
 func (f *lockFlags) neverWaits() bool { return f.hasWait && f.wait == 0 }
@@ -100,7 +99,7 @@ func (f *lockFlags) complete(cmd *cobra.Command, defaultName string, metadata ma
 		if !found || key == "" {
 			return cli.Exitf(cli.ExitUsage, "--meta %q must have the form KEY=VALUE", pair)
 		}
-		if key == cli.LockCountKey || strings.HasPrefix(key, unsupported.ReservedPrefix) {
+		if key == cli.LockCountKey {
 			return cli.Exitf(cli.ExitUsage, "--meta %q: that key is reserved", pair)
 		}
 		f.metadata[key] = value

@@ -18,7 +18,7 @@ import (
 )
 
 // acquire waits for the locks, in a session with the given TTL. If it becomes a deadlock victim,
-// gives way to a newer job, or loses a lease or its session, it starts over, which is safe because
+// or loses a lease or its session, it starts over, which is safe because
 // the job has not started. Closing c closes the session.
 func (f *lockFlags) acquire(
 	ctx context.Context, c *client.Client, ttl time.Duration, stderr io.Writer,
@@ -34,36 +34,24 @@ func (f *lockFlags) acquire(
 	}
 
 	checkTTL := sync.OnceFunc(func() { f.warnIfTooFar(c, stderr) })
-	turn := unsupported.NewTurn(c, f.skip)
 	var session *client.Session
 	for {
 		var err error
 		if session == nil || session.Err() != nil {
-			session, err = unsupported.NewSessionFor(ctx, c, turn, f.name, client.SessionTTL(ttl), client.Metadata(f.metadata))
-			if errors.Is(err, client.ErrSessionNotFound) {
-				continue
-			}
+			session, err = c.NewSession(ctx, f.name, client.SessionTTL(ttl), client.Metadata(f.metadata))
 			if err != nil {
 				return nil, err
 			}
 			checkTTL()
 		}
 
-		held := &heldLocks{session: session, locks: f.locks, turn: turn, ttl: ttl, clock: guard.NewConverter(ttl)}
+		held := &heldLocks{session: session, locks: f.locks, ttl: ttl, clock: guard.NewConverter(ttl)}
 		err = held.acquireAll(ctx, f, options, clock)
 		if err == nil {
 			return held, nil
 		}
 
 		held.abandon()
-		if errors.Is(err, unsupported.ErrGiveWay) {
-			clock.enterQueue() // the time counts toward --wait
-			if err := turn.StandBy(ctx); err != nil {
-				return nil, err
-			}
-			clock.leaveQueue()
-			continue
-		}
 		expired := errors.Is(err, client.ErrLeaseLost) && !errors.Is(err, client.ErrRevoked)
 		startOver := expired || errors.Is(err, client.ErrDeadlock) || errors.Is(err, client.ErrSessionNotFound)
 		if !startOver {
@@ -85,7 +73,6 @@ type heldLocks struct {
 	session *client.Session
 	group   *client.Group
 	locks   lockRequests
-	turn    *unsupported.Turn
 	ttl     time.Duration
 	clock   *guard.Converter
 	lostAt  time.Duration // on the clock of guard.Now, or 0
@@ -101,7 +88,7 @@ type heldLocks struct {
 func (h *heldLocks) acquireAll(ctx context.Context, f *lockFlags, options []client.Option, clock *waitClock) error {
 	h.group, _ = h.session.AcquireAll(ctx) // an empty group, which cannot fail
 	for _, lock := range h.locks {
-		own := []client.Option{client.MinHold(f.minHold)}
+		own := append(f.skip.options(), client.MinHold(f.minHold))
 		if lock.shared {
 			own = []client.Option{client.Shared(), client.Limit(lock.limit)}
 		}
@@ -110,9 +97,6 @@ func (h *heldLocks) acquireAll(ctx context.Context, f *lockFlags, options []clie
 		if err != nil {
 			return err
 		}
-	}
-	if err := h.decide(ctx, f.skip.Lock); err != nil {
-		return err
 	}
 	return h.awaitMargin(ctx)
 }

@@ -15,7 +15,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/run/guard"
 )
@@ -39,7 +38,6 @@ func Commands() []*cobra.Command {
 
 func newRun() *cobra.Command {
 	var r runFlags
-	var skip skipFlags
 	cmd := &cobra.Command{
 		Use:   "run --lock NAME [flags] -- COMMAND...",
 		Short: "Run a command under locks",
@@ -58,17 +56,19 @@ The command's environment describes its lease:
 With several locks, including those of an enclosing run or acquire, only
 LKACTOR_LEASES is set. 'lkactor select' sets the others for one of the locks.
 
---latest and --once apply to the job's only --lock. With --latest, only the last
-of the waiting jobs runs. With --once, the command runs until it has succeeded
-for VALUE on any machine; later jobs exit with 0. See 'lkactor once'.
+--latest and --once apply to the job's only --lock. With --once, the command
+runs until it has succeeded for VALUE on any machine; later jobs exit with 0.
+With --latest, a lower VERSION never runs after a higher one. A job that is
+replaced always says so, and one whose --wait elapses never exits with 0. See
+'lkactor once' and 'lkactor latest'.
 
 The exit code is that of the command. It is 75 if --wait or --max-queue ends the
-wait or a newer job replaces this one, and 79 if a lease was lost; see 'lkactor
-help exit-codes' for others.`,
+wait or a higher version replaces the job, and 79 if a lease was lost; see
+'lkactor help exit-codes' for others.`,
 		Example: `  lkactor run --lock exports/daily -- ./export.sh
   lkactor run --lock poll --wait 0s --conflict-exit-code 0 -- ./poll.sh
   lkactor run --lock nightly --once "$(date +%F)" -- ./nightly.sh
-  lkactor run --lock deploy/prod --latest -- ./deploy.sh
+  lkactor run --lock deploy/prod --latest "$BUILD_NUMBER" -- ./deploy.sh
   lkactor run --semaphore gpus=4 -- sh -c './train --gpu ${LKACTOR_SLOT:?}'
   lkactor run --lock tables/out --shared-lock tables/in \
     --semaphore db/pool=8 -- ./job.sh`,
@@ -82,15 +82,13 @@ help exit-codes' for others.`,
 			if err := r.complete(cmd, defaultSessionName(args[0]), cli.ProcessMetadata()); err != nil {
 				return err
 			}
-			var err error
-			r.skip, err = skip.config(cmd.Flags(), &r.lockFlags)
-			if err != nil {
+			if err := r.skip.complete(cmd.Flags(), &r.lockFlags); err != nil {
 				return err
 			}
 			if r.conflictCode < 0 || r.conflictCode > maxExitCode {
 				return cli.Exitf(cli.ExitUsage, "--conflict-exit-code must be between 0 and 255")
 			}
-			mayGiveUp := r.hasWait || r.maxQueue > 0 || r.skip.Latest
+			mayGiveUp := r.hasWait || r.maxQueue > 0 || r.skip.latest != 0
 			if cmd.Flags().Changed("conflict-exit-code") && !mayGiveUp {
 				return cli.Exitf(cli.ExitUsage, "--conflict-exit-code requires --wait, --max-queue or --latest; "+
 					"to skip the command if a lock is held, add --wait 0s")
@@ -103,11 +101,11 @@ help exit-codes' for others.`,
 	}
 	f := cmd.Flags()
 	r.add(f)
-	skip.add(f)
+	r.skip.add(cmd)
 	f.DurationVar(&r.ttl, "ttl", 15*time.Second, "how long the locks stay held if this\nmachine dies")
 	f.StringVar(&r.name, "name", "", "session `NAME` (default: the command)")
 	f.IntVar(&r.conflictCode, "conflict-exit-code", cli.ExitLocked,
-		"exit with `N` instead of 75; with 0, print\nnothing")
+		"exit with `N` instead of 75; with 0, print\nnothing, but see --latest above")
 	f.SetInterspersed(false) // leave flags after the job's command to that command
 	return cmd
 }
@@ -155,10 +153,10 @@ func (r *runFlags) runJob(
 		return result, false, err
 	}
 	held, err := r.acquire(ctx, c, r.ttl, stderr)
-	if errors.Is(err, unsupported.ErrDone) {
+	if isSkip(err) {
 		if r.verbose {
-			cli.PrintLine(stderr, fmt.Sprintf("lkactor: skipped, because a job has already succeeded for %q under %q",
-				r.skip.Once, r.skip.Lock))
+			cli.PrintLine(stderr, fmt.Sprintf("lkactor: %q: skipped, already done for %q; "+
+				"to repeat it, see 'lkactor once forget'", r.skip.lock, r.skip.once))
 		}
 		return result, false, nil
 	}
@@ -171,7 +169,6 @@ func (r *runFlags) runJob(
 		Env:      jobEnvironment(parents, held),
 		TTL:      r.ttl,
 		Deadline: held.guardDeadline,
-		Started:  held.turn.Started,
 	}
 	result, err = job.Run(ctx, signals)
 	started = err == nil && result.StartError == ""
@@ -181,7 +178,7 @@ func (r *runFlags) runJob(
 	} else if overran {
 		held.expire()
 	}
-	recordErr := held.record(started && result.Code == 0 && !overran, result.Interrupted)
+	recordErr := held.record(&r.skip, started && result.Code == 0 && !overran, result.Interrupted)
 
 	// Close without releasing first, because only then does the service report a forced revocation.
 	closeErr := held.session.Close()
@@ -203,10 +200,14 @@ func (r *runFlags) conflictExit(ctx context.Context, err error) error {
 	if cli.ExitCode(err) != cli.ExitLocked || ctx.Err() != nil {
 		return err
 	}
-	if r.conflictCode == cli.ExitOK {
-		return nil
+	switch {
+	case r.conflictCode != cli.ExitOK, errors.Is(err, client.ErrReplaced):
+		// A replacement is never silent, because a wrong version would block all later jobs.
+		return &cli.CodeError{Code: r.conflictCode, Err: err}
+	case r.skip.latest != 0:
+		return err // no job will do this work, and this one may have replaced others
 	}
-	return &cli.CodeError{Code: r.conflictCode, Err: err}
+	return nil
 }
 
 // interruption returns the signal that canceled a context from guard.CatchSignals.

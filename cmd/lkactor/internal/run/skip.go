@@ -3,97 +3,119 @@
 package run
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"strings"
 
+	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+	"github.com/leasekeeper/lkactor/lockactor/record"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// skipFlags holds the flags with which run may skip its command.
+// skipFlags holds the flags with which run may skip its command. They apply to its only --lock.
 type skipFlags struct {
-	latest bool
+	latest version
 	once   string
+	lock   string // set by complete, if either flag is given
 }
 
-func (s *skipFlags) add(flags *pflag.FlagSet) {
-	flags.BoolVar(&s.latest, "latest", false, "give way to newer jobs with --latest, and\nskip the command once one has started")
-	flags.StringVar(&s.once, "once", "", "skip the command if it has already\nsucceeded for `VALUE`, such as a date")
-}
+// A version is the value of --latest. Unlike an integer flag, it never reads a number as octal.
+type version int64
 
-// config checks the parsed flags against the job's completed lockFlags.
-func (s *skipFlags) config(flags *pflag.FlagSet, job *lockFlags) (unsupported.TurnConfig, error) {
-	var none unsupported.TurnConfig
-	hasOnce := flags.Changed("once")
-	if !s.latest && !hasOnce {
-		return none, nil
+var errVersion = errors.New(`the version must be a positive decimal number, as in --latest "$BUILD_NUMBER"; ` +
+	`for the order of arrival, use --latest "$(date +%s)"`)
+
+func (v *version) Type() string   { return "version" }
+func (v *version) String() string { return record.FormatVersion(int64(*v)) }
+
+func (v *version) Set(text string) error {
+	*v = version(record.ParseVersion(text))
+	if *v == 0 {
+		return errVersion
 	}
-	if err := unsupported.CheckOnceValue(s.once); hasOnce && err != nil {
-		return none, cli.Exitf(cli.ExitUsage, "--once %w", err)
+	return nil
+}
+
+func (s *skipFlags) add(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	flags.Var(&s.latest, "latest", "skip the command if a higher `VERSION` is\nwaiting or has run")
+	flags.StringVar(&s.once, "once", "", "skip the command if it has already\nsucceeded for `VALUE`, such as a date")
+	cmd.SetFlagErrorFunc(func(_ *cobra.Command, err error) error {
+		if missing, ok := errors.AsType[*pflag.ValueRequiredError](err); ok && missing.GetFlag().Name == "latest" {
+			return fmt.Errorf("%w: %w", err, errVersion)
+		}
+		return err
+	})
+}
+
+// complete checks the parsed flags against the job's completed lockFlags.
+func (s *skipFlags) complete(flags *pflag.FlagSet, job *lockFlags) error {
+	hasOnce := flags.Changed("once")
+	if s.latest == 0 && !hasOnce {
+		return nil
+	}
+	if err := record.CheckValue(s.once); hasOnce && err != nil {
+		return cli.Exitf(cli.ExitUsage, "--once %w", err)
 	}
 	if strings.HasPrefix(s.once, "-") {
 		// Otherwise a job without a value would record the next word, and never run again.
-		return none, cli.Exitf(cli.ExitUsage, `--once requires a value, such as "$(date +%%F)", but %q follows it`, s.once)
+		return cli.Exitf(cli.ExitUsage, `--once requires a value, such as "$(date +%%F)", but %q follows it`, s.once)
 	}
-	if s.latest && (job.neverWaits() || job.maxQueue > 0) {
-		return none, cli.Exitf(cli.ExitUsage,
+	if s.latest != 0 && (job.neverWaits() || job.maxQueue > 0) {
+		return cli.Exitf(cli.ExitUsage,
 			"--latest cannot be combined with --wait 0s or --max-queue, which would refuse the newest job")
 	}
 
-	var all, exclusive []string
+	var exclusive []string
 	for _, lock := range job.locks {
-		all = append(all, lock.name)
 		if !lock.shared {
 			exclusive = append(exclusive, lock.name)
 		}
 	}
 	if len(exclusive) != 1 {
-		return none, cli.Exitf(cli.ExitUsage, "--latest and --once require exactly one --lock, to which they apply, "+
+		return cli.Exitf(cli.ExitUsage, "--latest and --once require exactly one --lock, to which they apply, "+
 			"but the job has %d; it may also have --shared-lock and --semaphore", len(exclusive))
 	}
-	return unsupported.TurnConfig{Lock: exclusive[0], Locks: all, Latest: s.latest, Once: s.once}, nil
+	s.lock = exclusive[0]
+	return nil
 }
 
-// decide returns nil if the command should run. lock is the one to which --latest and --once apply,
-// or empty.
-func (h *heldLocks) decide(ctx context.Context, lock string) error {
-	if lock == "" {
-		return nil
+// options returns the options for the job's exclusive lock.
+func (s *skipFlags) options() (options []client.Option) {
+	if s.latest != 0 {
+		options = append(options, client.Latest(int64(s.latest)))
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	stop := context.AfterFunc(h.group.Context(), cancel)
-	defer stop()
-
-	token := h.group.Lease(lock).Token()
-	err := h.turn.Decide(ctx, token)
-	// A job that has been stopped must neither start nor give way.
-	if lost := h.loss(); lost != nil {
-		return lost
+	if s.once != "" {
+		options = append(options, client.Once(s.once), unsupported.RecordsOnce())
 	}
-	if errors.Is(err, client.ErrStaleToken) {
-		// A later holder has written before the deadline of this lease.
-		return fmt.Errorf("lock %q, token %d: %w: %w by force", lock, token, client.ErrLeaseLost, client.ErrRevoked)
-	}
-	return err
+	return options
 }
 
-// record finishes the records of --latest and --once. It returns an error only if the command has
+// isSkip reports whether err is that of an acquire whose value is already recorded.
+func isSkip(err error) bool {
+	failure, ok := errors.AsType[*client.AcquireError](err)
+	return ok && failure.Response.GetStatus() == pb.AcquireStatus_ACQUIRE_STATUS_DONE
+}
+
+// record records the value of --once. It returns an error only if the command has
 // succeeded, because any other outcome matters more.
-func (h *heldLocks) record(succeeded, interrupted bool) error {
+func (h *heldLocks) record(skip *skipFlags, succeeded, interrupted bool) error {
 	h.intactAtEnd = h.group.Context().Err() == nil
 	// If run gave up and the job still succeeded, it ended before the guard had to stop it.
 	succeeded = succeeded && (h.intactAtEnd || h.gaveUp)
-	err := h.turn.Finish(succeeded, interrupted)
-	switch {
-	case err == nil || !succeeded:
+	if !succeeded || skip.once == "" {
 		return nil
-	case errors.Is(err, unsupported.ErrInterrupted):
+	}
+	err := unsupported.MarkDone(h.group.Lease(skip.lock), skip.once, interrupted)
+	switch {
+	case err == nil:
+		return nil
+	case interrupted:
 		return &cli.CodeError{Code: cli.ExitInterrupted, Err: err}
 	case errors.Is(err, client.ErrStaleToken):
 		return &cli.CodeError{Code: cli.ExitLost, Err: err}

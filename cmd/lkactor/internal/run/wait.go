@@ -117,11 +117,9 @@ func blockers(resp *pb.AcquireResponse) string {
 // signal.
 func (f *lockFlags) acquireExit(err error) error {
 	failure, ok := errors.AsType[*client.AcquireError](err)
-	replaced, isReplaced := errors.AsType[*unsupported.ReplacedError](err)
 	switch {
-	case isReplaced:
-		return cli.Exitf(cli.ExitLocked, "%q: replaced by the newer job %s\n  %s",
-			replaced.Lock, cli.SessionLabel(replaced.By), cli.SessionDetails(replaced.By))
+	case ok && errors.Is(err, client.ErrReplaced):
+		return cli.Exitf(cli.ExitLocked, "%q: %w", failure.Lock, failure.Err)
 	case errors.Is(err, client.ErrRevoked):
 		return &cli.CodeError{Code: cli.ExitLost, Err: err}
 	case ok && errors.Is(err, client.ErrAlreadyHeld):

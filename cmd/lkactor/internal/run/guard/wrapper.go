@@ -26,9 +26,6 @@ type Job struct {
 	TTL  time.Duration // of the session
 	// Deadline returns when the lease expires, on the clock of [Now]. Run polls it.
 	Deadline func() time.Duration
-	// Started is called on another goroutine once the command is running, and returns before Run.
-	// It may be nil.
-	Started func()
 }
 
 // A Result describes how a job ended.
@@ -129,9 +126,6 @@ func (j Job) supervise(guard *os.Process, conn *os.File, signals <-chan os.Signa
 		if err := decoder.Decode(&pid); err != nil {
 			done <- err
 			return
-		}
-		if pid != 0 && j.Started != nil {
-			j.Started()
 		}
 		done <- decoder.Decode(&result)
 	}()
