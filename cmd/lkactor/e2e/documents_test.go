@@ -301,7 +301,7 @@ func TestCurlGuide(t *testing.T) {
 	t.Parallel()
 	sh := newShell(t)
 	blocks := shellBlocks(sh, "docs/guides/curl.md")
-	wantBlocks(t, blocks, 10, 0)
+	wantBlocks(t, blocks, 11, 0)
 	runBlocks(sh, blocks[:1])
 
 	// The blocks share variables and functions, so they run as one script.
