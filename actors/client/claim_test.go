@@ -12,8 +12,8 @@ func TestInvalidClaimsAcquireNothing(t *testing.T) {
 	hold := client.MinHold(time.Minute)
 	for want, claims := range map[string][]client.Claim{
 		`named twice, as exclusive and as exclusive with NoWait\(\)`: {client.Lock("B"), client.Lock("B", client.NoWait())},
-		`MinHold requires an exclusive lock.* is shared`:   {client.Lock("B", client.Shared(), hold)},
-		`MinHold requires an exclusive lock.* shared with Limit`:     {client.Lock("B", hold, client.Limit(2))},
+		`MinHold requires an exclusive lock.* is shared`:             {client.Lock("B", client.Shared(), hold)},
+		`MinHold requires an exclusive lock, but this claim`:         {client.Lock("B", hold, client.Limit(2))},
 	} {
 		inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 			s := open(t, c, "a")
