@@ -1171,8 +1171,8 @@ func (x *Interval) GetSuccessor() *Successor {
 type Successor struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Latest int64                  `protobuf:"varint,1,opt,name=latest,proto3" json:"latest,omitempty"`
-	// The first session that holds or awaits the lock with that version, with no metadata but its
-	// host. Unset if the version is only recorded.
+	// A session that holds or awaits the lock with that version, with no metadata but its host.
+	// Unset if the version is only recorded.
 	Session       *SessionInfo `protobuf:"bytes,2,opt,name=session,proto3" json:"session,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

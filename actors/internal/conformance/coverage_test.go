@@ -57,6 +57,25 @@ var specialCases = []string{
 	"N11 wait chain has a circular holder",
 	"N12 read finds a value",
 	"N12 token was never issued",
+	"N13 below only a queued version",
+	"N13 below the recorded version",
+	"N13 grant lowers a rewritten record",
+	"N13 inherits a wait",
+	"N13 newer version has gone",
+	"N13 record is not a version",
+	"N13 replacement is a deadlock victim",
+	"N13 replaces ahead of a semaphore waiter",
+	"N13 replaces during a minimum hold",
+	"N13 replaces several",
+	"N14 done precedes locked",
+	"N14 done precedes replaced",
+	"N14 oldest value is dropped",
+	"N14 repeated with a stale token",
+	"N14 repeated with a token that was never issued",
+	"N14 stale token",
+	"N14 withdrawal lets a reader in",
+	"N14 withdraws for a rewritten record",
+	"N14 withdraws several",
 	"T2 command exactly at a deadline",
 	"T2 command just before a deadline",
 }
@@ -65,7 +84,7 @@ var specialCases = []string{
 const (
 	reasons = `REASON_INVALID_ARGUMENT REASON_SESSION_NOT_FOUND REASON_STALE_REQUEST REASON_STALE_TOKEN
 		REASON_LEASE_NOT_FOUND REASON_PERMISSION_DENIED`
-	invalidFields = "name ttl metadata session_id seq lock mode min_hold limit poll_timeout token key value"
+	invalidFields = "name ttl metadata session_id seq lock mode min_hold limit poll_timeout token key value latest once"
 )
 
 // unmodeled lists the requests whose responses the rules leave to the implementation.

@@ -31,6 +31,8 @@ type claim struct {
 	slot    uint32
 	hasSlot bool
 	revoked bool
+	latest  int64
+	once    string
 }
 
 func newEventState() *eventState {
@@ -75,14 +77,16 @@ func (s *eventState) allows(e *pb.Event) bool {
 	case pb.EventType_EVENT_TYPE_SESSION_ENDED:
 		return s.sessions[id]
 	case pb.EventType_EVENT_TYPE_QUEUED:
-		return s.sessions[id] && position < 0
+		return s.sessions[id] && position < 0 && lock.allowsPosition(e)
 	case pb.EventType_EVENT_TYPE_GRANTED:
 		free := len(lock.holders) == 0
 		joinsReaders := !free && e.Mode == pb.Mode_MODE_SHARED && lock.holders[0].mode == e.Mode
 		compatible := (free || joinsReaders) && lock.minHold.token == 0
 		isNext := len(lock.waiters) == 0 || position == 0
 		return s.sessions[id] && compatible && isNext
-	case pb.EventType_EVENT_TYPE_WITHDRAWN, pb.EventType_EVENT_TYPE_DEADLOCK:
+	case pb.EventType_EVENT_TYPE_WITHDRAWN:
+		return position >= 0 && lock.allowsSuccessor(e)
+	case pb.EventType_EVENT_TYPE_DEADLOCK:
 		return position >= 0
 	case pb.EventType_EVENT_TYPE_RENEWED, pb.EventType_EVENT_TYPE_REVOKED:
 		return held >= 0 && !lock.holders[held].revoked
@@ -98,6 +102,36 @@ func (s *eventState) allows(e *pb.Event) bool {
 	return false
 }
 
+// allowsPosition reports whether a QUEUED event has a possible position. A request that never waits
+// has none (N13, N14).
+func (l lockState) allowsPosition(e *pb.Event) bool {
+	if e.Cause != pb.Cause_CAUSE_UNSPECIFIED {
+		return e.Position == 0
+	}
+	return e.Position >= 1 && int(e.Position) <= len(l.waiters)+1
+}
+
+// allowsSuccessor reports whether a WITHDRAWN event names the right successor, or rightly has none
+// (N13).
+func (l lockState) allowsSuccessor(e *pb.Event) bool {
+	if e.Cause != pb.Cause_CAUSE_REPLACED {
+		return e.Successor == nil
+	}
+	if e.Successor.GetLatest() <= e.Latest {
+		return false
+	}
+	var sessions []string
+	for _, c := range slices.Concat(l.holders, l.waiters) {
+		if c.latest == e.Successor.Latest {
+			sessions = append(sessions, c.session)
+		}
+	}
+	if e.Successor.Session == nil {
+		return len(sessions) == 0
+	}
+	return slices.Contains(sessions, e.Successor.Session.Id)
+}
+
 func (s *eventState) fold(e *pb.Event) {
 	id := e.Session.GetId()
 	lock := s.locks[e.Lock]
@@ -108,7 +142,8 @@ func (s *eventState) fold(e *pb.Event) {
 	case pb.EventType_EVENT_TYPE_SESSION_ENDED:
 		delete(s.sessions, id)
 	case pb.EventType_EVENT_TYPE_QUEUED:
-		lock.waiters = append(lock.waiters, claim{session: id, mode: e.Mode})
+		waiter := claim{session: id, mode: e.Mode, latest: e.Latest, once: e.Once}
+		lock.waiters = slices.Insert(lock.waiters, max(0, int(e.Position)-1), waiter)
 	case pb.EventType_EVENT_TYPE_GRANTED:
 		lock.waiters = slices.DeleteFunc(lock.waiters, own)
 		lock.holders = append(lock.holders, claim{
@@ -117,6 +152,8 @@ func (s *eventState) fold(e *pb.Event) {
 			token:   e.Token,
 			slot:    e.GetSlot(),
 			hasSlot: e.Slot != nil,
+			latest:  e.Latest,
+			once:    e.Once,
 		})
 	case pb.EventType_EVENT_TYPE_WITHDRAWN:
 		lock.waiters = slices.DeleteFunc(lock.waiters, own)
@@ -155,10 +192,12 @@ func (s *eventState) compare(model *reference.Live) error {
 				slot:    l.GetSlot(),
 				hasSlot: l.Slot != nil,
 				revoked: l.Revoked,
+				latest:  h.Latest,
+				once:    h.Once,
 			})
 		}
 		for _, w := range lock.Waiters {
-			state.waiters = append(state.waiters, claim{session: w.Session.Id, mode: w.Mode})
+			state.waiters = append(state.waiters, claim{session: w.Session.Id, mode: w.Mode, latest: w.Latest, once: w.Once})
 		}
 		want.locks[lock.Name] = state
 	}

@@ -60,7 +60,7 @@ func (o oracle) record(e *lease.Event) {
 	isOwn := func(other lease.Entry) bool { return other.Client == e.Client }
 	switch e.Type {
 	case lease.EventQueued:
-		o.waiters[e.Lock] = append(o.waiters[e.Lock], e.Entry)
+		o.waiters[e.Lock] = slices.Insert(o.waiters[e.Lock], max(0, int(e.Position)-1), e.Entry)
 	case lease.EventWithdrawn:
 		o.waiters[e.Lock] = slices.DeleteFunc(o.waiters[e.Lock], isOwn)
 	case lease.EventGranted:

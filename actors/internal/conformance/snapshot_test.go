@@ -75,6 +75,7 @@ func checkRestores(log []*pb.Command, from int) (maxSteps int, err error) {
 	for next < len(log) && err == nil {
 		start := next
 		revision := current.revision
+		usage := usageOf(current.machine)
 		calls := 0
 		restored, restoreErr := restore(current.machine.Snapshot(), func() {
 			run(rng.IntN(10))
@@ -83,12 +84,21 @@ func checkRestores(log []*pb.Command, from int) (maxSteps int, err error) {
 		if restoreErr != nil {
 			return 0, fmt.Errorf("snapshot before command %d: %w", start, restoreErr)
 		}
+		if got := usageOf(restored); !slices.Equal(got, usage) {
+			return 0, fmt.Errorf("snapshot before command %d: got usage %+v, want %+v", start, got, usage)
+		}
 		current = &recorder{restored, revision}
 		next = start
 		maxSteps = max(maxSteps, calls-1) // the last call only reports io.EOF
 		run(1 + rng.IntN(30))
 	}
 	return maxSteps, err
+}
+
+// usageOf returns what counts against the quotas of the users in the random logs. A restore
+// computes that anew.
+func usageOf(m *machine.Machine) []machine.Usage {
+	return []machine.Usage{m.Usage(""), m.Usage("alice"), m.Usage("bob"), m.Usage("mallory")}
 }
 
 // restore reads and closes snapshot, and builds a machine from it. It calls beforeStep before each

@@ -3,6 +3,7 @@ package randomlog
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -32,6 +33,8 @@ type LiveProfile struct {
 	minHold  int      // percentage of exclusive acquires with a minimum hold
 	limits   []uint32 // of the shared acquires, if not the usual mix
 	mutate   int      // percentage of requests with one field set to a boundary value
+	skips    int      // percentage of exclusive acquires with a version or a value
+	delay    int      // percentage of requests that arrive late or never
 
 	// setup builds a state that random actions are unlikely to reach.
 	setup func(*liveGen)
@@ -52,6 +55,10 @@ var LiveProfiles = []LiveProfile{
 	{Name: "many leases", sessions: 3, locks: 36, acquires: 40, advance: 2, shared: 40, setup: (*liveGen).manyLeases},
 	{Name: "long cycle", sessions: 20, locks: 20, acquires: 80, advance: 2, shared: 30, setup: (*liveGen).longCycle},
 	{Name: "many victims", sessions: 70, locks: 3, acquires: 40, advance: 2, shared: 50, setup: (*liveGen).manyVictims},
+	{Name: "skips", sessions: 9, locks: 1, acquires: 120, advance: 8, shared: 15, minHold: 25, skips: 90, delay: 15},
+	{Name: "skips in pools", sessions: 14, locks: 3, acquires: 350, advance: 2, shared: 55, limits: []uint32{0, 2, 3, 4},
+		skips: 85, delay: 5},
+	{Name: "invalid skips", sessions: 4, locks: 2, acquires: 150, advance: 8, shared: 25, skips: 60, mutate: 50},
 }
 
 // Commands returns a log of a few hundred commands, including reads, with non-decreasing times. A
@@ -94,6 +101,7 @@ type liveGen struct {
 	log     []*pb.Command
 	now     time.Duration
 	clients []*client
+	delayed []*pb.Command // sent, but not logged yet
 }
 
 // client is what the generator remembers about a session.
@@ -128,6 +136,15 @@ func (g *liveGen) step() {
 		g.open(c)
 	}
 
+	if len(g.delayed) > 0 && g.percent(g.p.delay) {
+		i := g.rng.IntN(len(g.delayed))
+		g.append(g.delayed[i])
+		g.delayed = slices.Delete(g.delayed, i, i+1)
+	}
+	if g.percent(g.p.skips / 5) {
+		g.useRecords(c)
+	}
+
 	total := g.p.acquires
 	for _, a := range actions {
 		total += a.weight
@@ -143,7 +160,8 @@ func (g *liveGen) step() {
 	g.acquire(c)
 }
 
-// send logs a request. It occasionally changes the user or a field first.
+// send logs a request. It occasionally changes the user or a field first. If it delays the
+// request, it returns nil.
 func (g *liveGen) send(user string, op proto.Message) *pb.Response {
 	if g.percent(g.p.mutate) {
 		op = g.mutate(op)
@@ -151,7 +169,12 @@ func (g *liveGen) send(user string, op proto.Message) *pb.Response {
 	if g.p.setup == nil && g.percent(2) {
 		user = "mallory"
 	}
-	return g.append(Command(0, user, op))
+	cmd := Command(0, user, op)
+	if g.percent(g.p.delay) {
+		g.delayed = append(g.delayed, cmd)
+		return nil
+	}
+	return g.append(cmd)
 }
 
 // append stamps cmd as a leader would and logs it.

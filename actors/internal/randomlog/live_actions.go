@@ -60,6 +60,9 @@ func (g *liveGen) acquire(c *client) {
 	if g.percent(15) {
 		req.MaxQueue = choose[uint32](g, 1, 2, 3)
 	}
+	if req.Mode != pb.Mode_MODE_SHARED && g.percent(g.p.skips) {
+		g.makeSkippable(req)
+	}
 	g.sendAcquire(c, req)
 }
 
@@ -87,8 +90,10 @@ func (g *liveGen) retry(c *client) {
 		req.Lock = g.lock()
 	case 1:
 		req.NoWait = !req.NoWait
+		req.Latest = 0
 	case 2:
 		req.MaxQueue++
+		req.Latest = 0
 	case 3:
 		req.Ttl = g.duration()
 	case 4:
@@ -103,6 +108,10 @@ func (g *liveGen) retry(c *client) {
 	case 7, 8:
 		req.Ttl = durationpb.New(req.Ttl.AsDuration())
 		req.PollTimeout = g.duration()
+	case 9:
+		req.Latest /= 2
+	case 10:
+		req.Once = ""
 	}
 	g.send(c.user, req)
 }

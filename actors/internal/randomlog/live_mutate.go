@@ -34,6 +34,12 @@ func (g *liveGen) mutate(op proto.Message) proto.Message {
 		set(g.boundaryText(1024))
 	case "value":
 		set(g.boundaryText(64 << 10))
+	case "latest":
+		set(choose[int64](g, math.MinInt64, -1, 1, 1, math.MaxInt64))
+	case "once":
+		set(choose(g, g.boundaryText(64), g.boundaryText(64), strings.Repeat("é", 33), " ", "a\nb", "\x7f", "\u0085"))
+	case "no_wait":
+		set(true)
 	case "seq":
 		set(choose[uint64](g, 0, 0, 0, math.MaxUint64))
 	case "token":
@@ -44,7 +50,11 @@ func (g *liveGen) mutate(op proto.Message) proto.Message {
 		duration := choose(g, boundaryDurations...)
 		set(proto.Clone(duration).ProtoReflect())
 	case "mode":
-		op.(*pb.AcquireRequest).Limit = 0 // would be a second invalid field
+		// Each of these could become a second invalid field.
+		req := op.(*pb.AcquireRequest)
+		req.Limit = 0
+		req.Latest = 0
+		req.Once = ""
 		set(choose[protoreflect.EnumNumber](g, -1, 2, 3, 257))
 	case "metadata":
 		many := map[string]string{}

@@ -26,7 +26,7 @@ type Live struct {
 	now      time.Duration // all times are offsets from engine time 0
 	sessions []*session    // oldest first
 	leases   []*claim      // of all locks, in grant order
-	queue    []*claim      // of all locks, in arrival order
+	queue    []*claim      // of all locks, each in queue order
 	minHolds []*claim      // ended leases that still block their lock (N10)
 	records  map[string]record
 	values   map[lockKey]string
@@ -50,6 +50,8 @@ type arguments struct {
 	noWait   bool
 	maxQueue uint32
 	limit    uint32
+	latest   int64
+	once     string
 }
 
 // A claim is one acquire in any stage: a queued request, a lease or a minimum hold.

@@ -50,11 +50,12 @@ func (m *Live) advanceQueues() {
 	}
 }
 
-// grant turns c into a lease that starts now (Q2, N4, N11).
+// grant turns c into a lease that starts now (Q2, N4, N11, N13).
 func (m *Live) grant(c *claim) {
 	r := m.record(c.lock)
 	r.counter++
 	m.records[c.lock] = r
+	m.recordVersion(c)
 	c.status = pb.AcquireStatus_ACQUIRE_STATUS_GRANTED
 	c.token = r.counter
 	c.since = m.now

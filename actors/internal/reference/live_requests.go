@@ -2,7 +2,9 @@ package reference
 
 import (
 	"cmp"
+	"strings"
 	"time"
+	"unicode"
 	"unicode/utf8"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -37,6 +39,8 @@ func (m *Live) dispatch(cmd *pb.Command) *pb.Response {
 		return m.revoke(op.Revoke)
 	case *pb.Request_RevokeSession:
 		return m.revokeSession(op.RevokeSession)
+	case *pb.Request_MarkDone:
+		return m.markDone(op.MarkDone)
 	case *pb.Request_Write:
 		return m.write(op.Write)
 	case *pb.Request_Delete:
@@ -74,6 +78,7 @@ func invalidField(req *pb.Request) string {
 	case *pb.Request_Acquire:
 		r := op.Acquire
 		shared := r.Mode == pb.Mode_MODE_SHARED
+		alwaysQueues := !r.NoWait && r.MaxQueue == 0
 		_, knownMode := pb.Mode_name[int32(r.Mode)]
 		return cmp.Or(
 			checkSession(r),
@@ -84,6 +89,11 @@ func invalidField(req *pb.Request) string {
 			checkDuration("min_hold", r.MinHold, 0, day),
 			check("min_hold", !shared || r.MinHold.AsDuration() == 0),
 			check("limit", shared || r.Limit == 0),
+			check("latest", r.Latest >= 0),
+			check("latest", r.Latest == 0 || !shared),
+			check("latest", r.Latest == 0 || alwaysQueues),
+			check("once", r.Once == "" || !shared),
+			check("once", r.Once == "" || checkOnce(r.Once) == ""),
 			checkDuration("poll_timeout", r.PollTimeout, 0, never))
 	case *pb.Request_CancelAcquire:
 		return cmp.Or(checkSession(op.CancelAcquire), check("seq", op.CancelAcquire.Seq > 0))
@@ -100,6 +110,8 @@ func invalidField(req *pb.Request) string {
 		return checkLease(op.Revoke.Lock, op.Revoke.Token)
 	case *pb.Request_RevokeSession:
 		return checkSession(op.RevokeSession)
+	case *pb.Request_MarkDone:
+		return cmp.Or(checkLease(op.MarkDone.Lock, op.MarkDone.Token), checkOnce(op.MarkDone.Once))
 	case *pb.Request_Write:
 		r := op.Write
 		return cmp.Or(checkLease(r.Lock, r.Token), checkName("key", r.Key), checkText("value", r.Value, 64<<10))
@@ -130,6 +142,10 @@ func checkName(field, s string) string { return checkText(field, s, 1024) }
 
 func checkText(field, s string, maxBytes int) string {
 	return check(field, s != "" && len(s) <= maxBytes && utf8.ValidString(s))
+}
+
+func checkOnce(value string) string {
+	return cmp.Or(checkText("once", value, 64), check("once", !strings.ContainsFunc(value, unicode.IsControl)))
 }
 
 func checkLease(lock string, token int64) string {

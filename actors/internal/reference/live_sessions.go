@@ -65,6 +65,8 @@ func (m *Live) acquire(s *session, req *pb.AcquireRequest) *pb.Response {
 		noWait:   req.NoWait,
 		maxQueue: req.MaxQueue,
 		limit:    req.Limit,
+		latest:   req.Latest,
+		once:     req.Once,
 	}
 
 	if req.Seq < s.last.seq {
@@ -93,9 +95,18 @@ func (m *Live) decide(c *claim) {
 	position := uint32(len(onLock(m.queue, c.lock))) + 1
 	ownLeases := ownedBy(m.leases, c.session)
 	queueFull := c.maxQueue > 0 && position > c.maxQueue
+	outdated := c.latest > 0 && c.latest < m.highestVersion(c.lock)
 	switch {
 	case len(onLock(ownLeases, c.lock)) > 0:
 		c.status = pb.AcquireStatus_ACQUIRE_STATUS_ALREADY_HELD
+	case slices.Contains(m.doneValues(c.lock), c.once):
+		m.note("N14 done precedes replaced", outdated)
+		m.note("N14 done precedes locked", c.noWait && m.inUse(c.lock))
+		c.status = pb.AcquireStatus_ACQUIRE_STATUS_DONE
+	case outdated:
+		m.note("N13 below the recorded version", c.latest < m.recordedVersion(c.lock))
+		m.note("N13 below only a queued version", c.latest >= m.recordedVersion(c.lock))
+		c.status = pb.AcquireStatus_ACQUIRE_STATUS_REPLACED
 	case position == 1 && m.compatible(c):
 		m.grant(c)
 	case c.noWait || queueFull:
@@ -104,8 +115,10 @@ func (m *Live) decide(c *claim) {
 	default:
 		m.note("N5 max_queue reached", position == c.maxQueue)
 		c.status = pb.AcquireStatus_ACQUIRE_STATUS_QUEUED
-		m.queue = append(m.queue, c)
+		m.enqueue(c)
+		replaces := m.position(c) < position
 		m.resolveDeadlocks(c.session)
+		m.note("N13 replacement is a deadlock victim", replaces && c.deadlock != nil)
 	}
 }
 

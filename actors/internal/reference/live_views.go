@@ -115,6 +115,10 @@ func (m *Live) describeAcquire(c *claim) *pb.AcquireResponse {
 		resp.HolderCount = lock.HolderCount
 		resp.WaiterCount = lock.WaiterCount
 		resp.MinHold = lock.MinHold
+	case pb.AcquireStatus_ACQUIRE_STATUS_REPLACED:
+		resp.Latest = m.highestVersion(c.lock)
+		resp.RecordedLatest = m.recordedVersion(c.lock)
+		m.note("N13 newer version has gone", resp.Latest <= c.latest)
 	}
 	return resp
 }
@@ -181,7 +185,13 @@ func (m *Live) describeLease(c *claim) *pb.Lease {
 }
 
 func (m *Live) describeHolder(c *claim) *pb.Holder {
-	return &pb.Holder{Session: c.session.info, Lease: m.describeLease(c), HeldFor: durationpb.New(m.now - c.since)}
+	return &pb.Holder{
+		Session: c.session.info,
+		Lease:   m.describeLease(c),
+		HeldFor: durationpb.New(m.now - c.since),
+		Latest:  c.latest,
+		Once:    c.once,
+	}
 }
 
 func (m *Live) describeWaiter(c *claim) *pb.Waiter {
@@ -191,6 +201,8 @@ func (m *Live) describeWaiter(c *claim) *pb.Waiter {
 		Limit:     c.limit,
 		Position:  m.position(c),
 		WaitedFor: durationpb.New(m.now - c.since),
+		Latest:    c.latest,
+		Once:      c.once,
 	}
 }
 

@@ -1,0 +1,62 @@
+package randomlog
+
+import (
+	"fmt"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/leasekeeper/lkactor/actors/internal/reference"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// version returns one of a few versions that rise with the log, so that requests arrive both in and
+// out of order (N13).
+func (g *liveGen) version() int64 { return int64(1 + len(g.log)/15 + g.rng.IntN(3)) }
+
+// value returns one of a few values that change with the log, so that only some are recorded (N14).
+// Some are substrings of others.
+func (g *liveGen) value() string {
+	return fmt.Sprintf(choose(g, "%d", "%d", "%d é"), len(g.log)/20+g.rng.IntN(2))
+}
+
+// makeSkippable gives an exclusive request a version, a value or both.
+func (g *liveGen) makeSkippable(req *pb.AcquireRequest) {
+	if g.percent(70) {
+		req.Latest = g.version()
+		req.NoWait = false
+		req.MaxQueue = 0
+	}
+	if req.Latest == 0 || g.percent(40) {
+		req.Once = g.value()
+	}
+}
+
+// useRecords records a value, or reads or rewrites a record.
+func (g *liveGen) useRecords(c *client) {
+	lock, token := g.lease(c)
+	if g.percent(60) {
+		g.send(c.user, &pb.MarkDoneRequest{Lock: lock, Once: g.value(), Token: token})
+		return
+	}
+	key := choose(g, reference.LatestKey, reference.OnceKey)
+	req := choose[proto.Message](g,
+		&pb.WriteRequest{Lock: lock, Key: key, Token: token, Value: g.record(key)},
+		&pb.WriteRequest{Lock: lock, Key: key, Token: token, Value: g.record(key)},
+		&pb.DeleteRequest{Lock: lock, Key: key, Token: token},
+		&pb.ReadRequest{Lock: lock, Key: key},
+		&pb.ReadRequest{Lock: lock, Key: key})
+	g.send(c.user, req)
+}
+
+// record returns new contents for a record, which may be malformed or full.
+func (g *liveGen) record(key string) string {
+	if key == reference.LatestKey {
+		format := choose(g, "%d", "%d", "0%d", "+%d", "-%d", "%d\n", "%d_0", "%d0000000000000000000")
+		return fmt.Sprintf(format, g.version()+choose[int64](g, -1, 2))
+	}
+	first := g.value()
+	return first + choose(g, "", "\n", "\r\n", "\n\n"+g.value(),
+		strings.Repeat("\nx", 998+g.rng.IntN(3)),
+		"\n"+strings.Repeat("x", 64<<10-len(first)-1))
+}

@@ -1,0 +1,110 @@
+package reference
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// The keys of a lock's records (N13, N14).
+const (
+	LatestKey = "lkactor.latest"
+	OnceKey   = "lkactor.once"
+)
+
+// maxDoneValues is the number of values that a lock keeps (N14).
+const maxDoneValues = 1000
+
+// recordedVersion returns the lock's recorded version, or 0 (N13).
+func (m *Live) recordedVersion(lock string) int64 {
+	text := m.values[lockKey{lock, LatestKey}]
+	version, err := strconv.ParseInt(text, 10, 64)
+	if err != nil || strings.Trim(text, "0123456789") != "" {
+		m.note("N13 record is not a version", text != "")
+		return 0
+	}
+	return version
+}
+
+// highestVersion returns the highest version that the lock has queued or recorded, or 0 (N13).
+func (m *Live) highestVersion(lock string) int64 {
+	highest := m.recordedVersion(lock)
+	for _, c := range onLock(m.queue, lock) {
+		highest = max(highest, c.latest)
+	}
+	return highest
+}
+
+// recordVersion records the version of a request that is being granted, if it has one (N13).
+func (m *Live) recordVersion(c *claim) {
+	if c.latest == 0 {
+		return
+	}
+	m.note("N13 grant lowers a rewritten record", c.latest < m.recordedVersion(c.lock))
+	m.values[lockKey{c.lock, LatestKey}] = strconv.FormatInt(c.latest, 10)
+}
+
+// enqueue puts c in the place of the queued requests with lower versions (N13), or else at the end
+// of the queue (Q1).
+func (m *Live) enqueue(c *claim) {
+	waiters := onLock(m.queue, c.lock)
+	lower := filter(waiters, func(w *claim) bool { return w.latest > 0 && w.latest < c.latest })
+	if len(lower) == 0 {
+		m.queue = append(m.queue, c)
+		return
+	}
+
+	behind := waiters[m.position(lower[0]):]
+	m.note("N13 replaces several", len(lower) > 1)
+	m.note("N13 replaces during a minimum hold", len(onLock(m.minHolds, c.lock)) > 0)
+	m.note("N13 replaces ahead of a semaphore waiter", find(behind, func(w *claim) bool { return w.limit > 0 }) != nil)
+	m.note("N13 inherits a wait", lower[0].since < c.since)
+
+	c.since = lower[0].since
+	m.queue = slices.Insert(m.queue, slices.Index(m.queue, lower[0]), c)
+	for _, w := range lower {
+		w.status = pb.AcquireStatus_ACQUIRE_STATUS_REPLACED
+		m.queue = without(m.queue, w)
+	}
+}
+
+// doneValues returns the lock's recorded values, oldest first (N14).
+func (m *Live) doneValues(lock string) []string {
+	lines := strings.Split(m.values[lockKey{lock, OnceKey}], "\n")
+	return filter(lines, func(line string) bool { return line != "" })
+}
+
+// markDone implements N14.
+func (m *Live) markDone(req *pb.MarkDoneRequest) *pb.Response {
+	values := m.doneValues(req.Lock)
+	recorded := slices.Contains(values, req.Once)
+	if req.Token > m.record(req.Lock).counter {
+		m.note("N14 repeated with a token that was never issued", recorded)
+		return invalid("token")
+	}
+	m.note("N14 repeated with a stale token", recorded && req.Token < m.record(req.Lock).accepted)
+	if !recorded {
+		if rejection := m.fence(req.Lock, req.Token); rejection != nil {
+			m.note("N14 stale token", true)
+			return rejection
+		}
+		values = append(values, req.Once)
+		m.note("N14 oldest value is dropped", len(values) > maxDoneValues)
+		values = values[max(0, len(values)-maxDoneValues):]
+		m.values[lockKey{req.Lock, OnceKey}] = strings.Join(values, "\n")
+	}
+
+	done := filter(onLock(m.queue, req.Lock), func(c *claim) bool { return c.once == req.Once })
+	m.note("N14 withdraws several", len(done) > 1)
+	m.note("N14 withdraws for a rewritten record", recorded && len(done) > 0)
+	for _, c := range done {
+		c.status = pb.AcquireStatus_ACQUIRE_STATUS_DONE
+		m.queue = without(m.queue, c)
+	}
+	grants := len(m.Granted)
+	m.advanceQueues()
+	m.note("N14 withdrawal lets a reader in", len(m.Granted) > grants)
+	return &pb.Response{Result: &pb.Response_MarkDone{MarkDone: &pb.MarkDoneResponse{}}}
+}
