@@ -22,13 +22,16 @@ var (
 		"deadlock":  lease.EventDeadlock,
 		"closed":    lease.EventClientEnded,
 	}
-	statuses = []string{"none", "GRANTED", "QUEUED", "LOCKED", "ALREADY_HELD", "DEADLOCK", "CANCELED", "ENDED"}
+	statuses = []string{
+		"none", "GRANTED", "QUEUED", "LOCKED", "ALREADY_HELD", "DEADLOCK", "CANCELED", "ENDED", "REPLACED", "DONE",
+	}
+	causes = map[string]lease.Cause{"replaced": lease.CauseReplaced, "done": lease.CauseDone}
 )
 
 // TestScripts runs each block in testdata on a new client. A "plain" block uses a plain client, and
 // a "session" block uses a session with a TTL of 100. An input line is a command or event, followed
-// by a seq, a lock or "shared". Line n runs at time n, and its output is the verdict and the
-// resulting state.
+// by a seq, a lock, a cause or "shared". Line n runs at time n, and its output is the verdict and
+// the resulting state.
 func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
@@ -50,11 +53,14 @@ func TestScripts(t *testing.T) {
 
 func parse(t *testing.T, fields []string, now lease.Instant) any {
 	args := Acquire{Now: now}
+	var cause lease.Cause
 	for _, arg := range fields[1:] {
 		if seq, err := strconv.ParseUint(arg, 10, 64); err == nil {
 			args.Seq = seq
 		} else if arg == "shared" {
 			args.Options.Mode = lease.Shared
+		} else if causes[arg] != 0 {
+			cause = causes[arg]
 		} else {
 			args.Lock = arg
 		}
@@ -74,6 +80,7 @@ func parse(t *testing.T, fields []string, now lease.Instant) any {
 		t.Fatalf("invalid line %q", fields)
 	}
 	notify := event(eventType, args.Lock)
+	notify.Event.Cause = cause
 	notify.Event.Revoked = eventType == lease.EventRevoked
 	notify.Event.Detail = &lease.EventDetail{Deadlock: new(lease.Deadlock)}
 	return notify

@@ -14,8 +14,15 @@ func TestLowestLimitMatchesAWalkOfTheQueue(t *testing.T) {
 		pushes := []int{70, 30}[step/500%2] // the queue grows and shrinks in turn
 		if len(waiters) == 0 || random.IntN(100) < pushes {
 			c := &clientNode{limit: 1 + random.Uint32N(1000)}
-			q.push(c)
-			waiters = append(waiters, c)
+			if len(waiters) > 0 && random.IntN(4) == 0 {
+				i := random.IntN(len(waiters))
+				q.displace(waiters[i], c)
+				waiters = append(waiters, waiters[i])
+				waiters[i] = c
+			} else {
+				q.push(c)
+				waiters = append(waiters, c)
+			}
 		} else {
 			i := random.IntN(len(waiters))
 			q.remove(waiters[i])

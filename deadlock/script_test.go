@@ -15,7 +15,8 @@ import (
 
 // TestScripts runs each block in testdata on a new graph. Clients are named by their ages, and
 // locks by capital letters. An input line is "CLIENT VERB LOCK [shared|LIMIT]", "remove LOCK",
-// "search CLIENT" or "circular LOCK". The argument holder-cycle or stuck selects that rule.
+// "CLIENT displaces LOCK CLIENT", "search CLIENT" or "circular LOCK". The argument holder-cycle or
+// stuck selects that rule.
 func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
@@ -64,6 +65,8 @@ func TestInvalidRequestChangesNothing(t *testing.T) {
 		h.update(t, "1 awaits A"),
 		h.update(t, "2 awaits C"),
 		h.update(t, "2 gets B"),
+		h.update(t, "1 displaces B 3"),
+		h.update(t, "1 displaces B 9"),
 		h.update(t, "1 leaves A"),
 		h.update(t, "2 releases A"),
 		&Remove{Lock: lockNumber("Z")},
@@ -100,11 +103,12 @@ func TestEqualAgesDoNotHideACycle(t *testing.T) {
 }
 
 var verbs = map[string]lease.Event{
-	"holds":    {Type: lease.EventGranted},
-	"gets":     {Type: lease.EventGranted, FromQueue: true},
-	"awaits":   {Type: lease.EventQueued},
-	"leaves":   {Type: lease.EventWithdrawn},
-	"releases": {Type: lease.EventLeaseEnded},
+	"holds":     {Type: lease.EventGranted},
+	"gets":      {Type: lease.EventGranted, FromQueue: true},
+	"awaits":    {Type: lease.EventQueued},
+	"displaces": {Type: lease.EventQueued},
+	"leaves":    {Type: lease.EventWithdrawn},
+	"releases":  {Type: lease.EventLeaseEnded},
 }
 
 type harness struct {
@@ -135,7 +139,9 @@ func (h *harness) update(t *testing.T, line string) *Update {
 	}
 	h.token++
 	e.Entry = lease.Entry{Client: h.client(fields[0]), Lock: fields[2], Token: h.token}
-	if len(fields) > 3 {
+	if fields[1] == "displaces" {
+		e.Detail = &lease.EventDetail{Predecessor: h.client(fields[3])}
+	} else if len(fields) > 3 {
 		limit, _ := strconv.Atoi(fields[3]) // 0 for "shared"
 		e.Options = lease.Options{Mode: lease.Shared, Limit: uint32(limit)}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/lockactor/record"
 )
 
 var eventNames = map[lease.EventType]string{
@@ -74,7 +75,7 @@ func (h *harness) run(fields []string) string {
 		out = "ok"
 	}
 	for _, e := range response.Events {
-		out += fmt.Sprintf(", %s %s", eventNames[e.Type], format(e.Entry))
+		out += fmt.Sprintf(", %s %s%s", eventNames[e.Type], format(e.Entry), formatSkip(e))
 	}
 	if response.Joined {
 		out += ", joined"
@@ -90,6 +91,7 @@ func (h *harness) parse(fields []string) any {
 		token       lease.Token
 		deadline    lease.Instant
 		stored      string
+		key         = "k"
 	)
 	for _, arg := range fields[2:] {
 		name, value, _ := strings.Cut(arg, "=")
@@ -114,6 +116,12 @@ func (h *harness) parse(fields []string) any {
 			token = lease.Token(n)
 		case "deadline":
 			deadline = lease.Instant(n)
+		case "latest":
+			options.Latest = int64(n)
+		case "once":
+			options.Once = value
+		case "key":
+			key = value
 		case "value":
 			stored = value
 		default:
@@ -135,8 +143,9 @@ func (h *harness) parse(fields []string) any {
 		"end":         &Release{Now: now, Client: client, Token: token, DeferAdvance: true},
 		"expire":      &Expire{Now: now},
 		"advance":     &Advance{Now: now},
-		"write":       &Write{Key: "k", Value: stored, Token: token},
-		"delete":      &Delete{Key: "k", Token: token},
+		"write":       &Write{Key: key, Value: stored, Token: token},
+		"delete":      &Delete{Key: key, Token: token},
+		"mark-done":   &MarkDone{Now: now, Value: options.Once, Token: token},
 		"raise-floor": &RaiseFloor{Floor: token},
 	}
 	command := commands[fields[1]]
@@ -163,6 +172,29 @@ func (h *harness) show() string {
 	}
 	if s.Accepted != 0 {
 		out += fmt.Sprintf(" accepted=%d value=%q", s.Accepted, handle[string](h, &Read{Key: "k"}))
+	}
+	for _, key := range []string{record.LatestKey, record.OnceKey} {
+		if value := handle[string](h, &Read{Key: key}); value != "" {
+			out += fmt.Sprintf(" %s=%q", key, value)
+		}
+	}
+	return out
+}
+
+// formatSkip returns what N13 and N14 add to an event.
+func formatSkip(e lease.Event) (out string) {
+	if e.Cause == lease.CauseReplaced || e.Cause == lease.CauseDone {
+		out = fmt.Sprintf(" (%v)", e.Cause)
+	}
+	switch d := e.Detail; {
+	case d == nil:
+		return out
+	case d.Predecessor != nil:
+		out += fmt.Sprintf(" at %d since %d", e.Position, e.Since)
+	case d.Successor != nil && d.Successor.Client != nil:
+		out += fmt.Sprintf(" by %s's version %d", d.Successor.Client.Name, d.Successor.Latest)
+	case d.Successor != nil:
+		out += fmt.Sprint(" by version ", d.Successor.Latest)
 	}
 	return out
 }
@@ -201,7 +233,7 @@ func TestN11_SlotsBeyondOneWord(t *testing.T) {
 
 // If a queue never empties, its node numbers eventually overflow an int32. Positions must stay
 // correct.
-func TestQueueNumbersWrap(t *testing.T) {
+func TestQueueNumbersPass32Bits(t *testing.T) {
 	var queue list
 	nodes := make([]node, 4)
 	queue.push(&nodes[0])

@@ -60,6 +60,8 @@ func TestLoadRejectsImpossibleState(t *testing.T) {
 	shared := lease.Options{Mode: lease.Shared}
 	semaphore := lease.Options{Mode: lease.Shared, Limit: 2}
 	holder := testEntry("a", 1, exclusive)
+	older := testEntry("b", 0, lease.Options{Latest: 1})
+	newer := testEntry("c", 0, lease.Options{Latest: 2})
 	for _, tt := range []struct {
 		name     string
 		accepted lease.Token
@@ -72,6 +74,8 @@ func TestLoadRejectsImpossibleState(t *testing.T) {
 		{"two writers", 0, []lease.Entry{holder, testEntry("b", 2, exclusive)}, "conflicts"},
 		{"repeated slot", 0, []lease.Entry{testEntry("a", 1, semaphore), testEntry("b", 2, semaphore)}, "conflicts"},
 		{"waiter on a free lock", 0, []lease.Entry{testEntry("a", 0, exclusive)}, "should have been granted"},
+		{"two queued versions", 0, []lease.Entry{holder, older, newer}, "both queued"},
+		{"negative version", 0, []lease.Entry{testEntry("a", 1, lease.Options{Latest: -1})}, "negative"},
 		{"holder that also waits", 0, []lease.Entry{holder, {Client: holder.Client}}, "a client of its own"},
 	} {
 		var l Lock
@@ -99,6 +103,12 @@ func TestInvalidRequestChangesNothing(t *testing.T) {
 		&Acquire{Client: &lease.ClientInfo{}, Options: lease.Options{TTL: -1}},
 		&Describe{Waiter: h.clients["a"]},
 		&Acquire{Client: &lease.ClientInfo{}, Options: lease.Options{Mode: lease.Shared, MinHold: 1}},
+		&Acquire{Client: &lease.ClientInfo{}, Options: lease.Options{Mode: lease.Shared, Latest: 1}},
+		&Acquire{Client: &lease.ClientInfo{}, Options: lease.Options{Mode: lease.Shared, Once: "x"}},
+		&Acquire{Client: &lease.ClientInfo{}, Options: lease.Options{Latest: -1}},
+		&Acquire{Client: &lease.ClientInfo{}, Options: lease.Options{Latest: 1, NoWait: true}},
+		&Acquire{Client: &lease.ClientInfo{}, Options: lease.Options{Latest: 1, MaxQueue: 9}},
+		&MarkDone{Value: "two\nlines", Token: 7},
 		&RaiseFloor{Floor: lease.MaxTokenFloor + 1},
 		&Renew{Now: 31, Client: h.clients["a"]},
 	} {

@@ -23,6 +23,7 @@ import (
 //	stall                 block the journal
 //	commit, drop, lose    unblock it: its proposal commits, is not logged, or has an unknown outcome
 //	log                   print the proposals since the last "log"
+//	stored [USER]         print the bytes that count against a user's quota
 //
 // The block's arguments set every user's quota, and "cluster" makes reads confirm leadership.
 func TestScripts(t *testing.T) {
@@ -77,6 +78,8 @@ func (s *script) run(number int, line string) {
 		s.journal.resume(ErrNotLogged)
 	case "lose":
 		s.journal.resume(errLost)
+	case "stored":
+		fmt.Fprintf(&s.out, "%s: %d bytes\n", line, s.actor.machine.Usage(rest).StoredBytes)
 	case "log":
 		for _, p := range s.journal.drain() {
 			fmt.Fprintf(&s.out, "logged %s\n", describeProposal(p))
@@ -115,6 +118,9 @@ func describeResponse(resp *pb.Response) string {
 		if r.Acquire.Position != 0 {
 			out += fmt.Sprint(" position=", r.Acquire.Position)
 		}
+		if r.Acquire.Latest != 0 {
+			out += fmt.Sprintf(" latest=%d recorded=%d", r.Acquire.Latest, r.Acquire.RecordedLatest)
+		}
 		for _, e := range r.Acquire.Cycle {
 			out += fmt.Sprintf(" %s-%s->%s", e.Waiter.Name, e.Lock, e.Blocker.Name)
 		}
@@ -142,6 +148,12 @@ func describeResponse(resp *pb.Response) string {
 		out := "chain:"
 		for _, link := range r.GetWaitChain.Links {
 			out += fmt.Sprintf(" %s->%s", link.Waiter.Session.Name, link.Lock.Name)
+		}
+		return out
+	case *pb.Response_GetStats:
+		out := fmt.Sprint("longest_wait=", r.GetStats.Totals.GetLongestWait().AsDuration())
+		for _, root := range r.GetStats.Roots {
+			out += fmt.Sprintf(" %s=%v", root.Lock, root.LongestWaitBehind.AsDuration())
 		}
 		return out
 	case *pb.Response_ListEvents:

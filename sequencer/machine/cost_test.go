@@ -6,6 +6,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/deadlock"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 func acquire(client, lock string) lease.Operation {
@@ -210,5 +211,52 @@ func TestSteadyStateDoesNotAllocate(t *testing.T) {
 	})
 	if allocs != 0 {
 		t.Errorf("got %v allocations per cycle, want 0", allocs)
+	}
+}
+
+// Skipping a request takes the same work however many others are queued (N13, N14).
+func TestS_CostOfSkipping(t *testing.T) {
+	type work struct{ messages, graphEvents, edges int }
+	measure := func(bystanders int) (w work) {
+		m := NewLive()
+		id := ""
+		apply := func(req *pb.Request) {
+			resp, _ := m.ApplyWithEvents(&pb.Command{NewSessionId: id, Kind: &pb.Command_Request{Request: req}})
+			if err := resp.GetError(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		sessions := 0
+		join := func(latest int64, once string) {
+			sessions++
+			id = fmt.Sprint(sessions)
+			apply(&pb.Request{Op: &pb.Request_OpenSession{OpenSession: &pb.OpenSessionRequest{Name: id}}})
+			req := &pb.AcquireRequest{SessionId: id, Seq: 1, Lock: "L", Latest: latest, Once: once}
+			apply(&pb.Request{Op: &pb.Request_Acquire{Acquire: req}})
+		}
+		for i := range bystanders {
+			join(0, fmt.Sprint(i))
+			if i == bystanders/2 {
+				join(1, "")
+			}
+		}
+
+		before := m.Stats().Visits
+		Record(m).OnRequest = func(request any) {
+			w.messages++
+			if update, ok := request.(*deadlock.Update); ok {
+				w.graphEvents += len(update.Events)
+			}
+		}
+		join(3, "x") // replaces version 1
+		join(2, "")  // is replaced
+		apply(&pb.Request{Op: &pb.Request_MarkDone{MarkDone: &pb.MarkDoneRequest{Lock: "L", Once: "x", Token: 1}}})
+		join(0, "x") // is done
+		w.edges = int(m.Stats().Visits - before)
+		return w
+	}
+	small := measure(10)
+	if large := measure(LargeSize); large != small || small.graphEvents == 0 {
+		t.Errorf("the work is %+v with 10 other requests, and %+v with %d", small, large, LargeSize)
 	}
 }

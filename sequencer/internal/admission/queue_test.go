@@ -210,3 +210,57 @@ func TestFailAnswersOnlyQueuedCalls(t *testing.T) {
 	}
 	h.wantNext(h.add("a", "open_session{}"))
 }
+
+// markDone applies a MarkDone of the given user to lock L, which must have issued token 1.
+func (h *harness) markDone(user, value string) {
+	req := parse(h.t, fmt.Sprintf("mark_done{lock:'L' token:1 once:%q}", value))
+	resp, _ := h.fleet.ApplyWithEvents(&pb.Command{User: user, Kind: &pb.Command_Request{Request: req}})
+	if err := resp.GetError(); err != nil {
+		h.t.Fatal(err)
+	}
+}
+
+func TestRecordsUseTheQuotaOfTheChargedUser(t *testing.T) {
+	h := newHarness(t, access.Quota{StoredBytes: 100})
+	h.fleet.Queue("L", 1)
+	h.markDone("ann", "x")
+
+	// This leader has had no call from ann, so it assumes that she has bob's quota.
+	const markDone = "mark_done{lock:'L' token:1 once:'y'}"
+	h.add("bob", markDone)
+	h.wantNext()
+	h.wantLimits("stored_bytes")
+	if message := h.failures[0].Message; !strings.Contains(message, `count against user "ann"`) {
+		t.Errorf("the error %q does not name the charged user", message)
+	}
+
+	call := h.newCall("ann", "open_session{}")
+	call.User.Quota.StoredBytes = 1000
+	h.Add(call)
+	h.wantNext(call)
+	h.wantNext(h.add("bob", markDone))
+}
+
+func TestLongListOfValuesMakesItsRequestsExpensive(t *testing.T) {
+	const calls = 50
+	for _, format := range []string{
+		"mark_done{lock:'L' token:1 once:'%d'}",
+		"acquire{session_id:'L' seq:%d lock:'L' once:'x'}",
+	} {
+		h := newHarness(t, access.Quota{})
+		h.fleet.Queue("L", 1)
+		share := func() int {
+			for i := range calls {
+				h.add("", format, 1_000_000+i)
+			}
+			return len(h.Next())
+		}
+		before := share()
+		for i := range 500 {
+			h.markDone("", fmt.Sprintf("%064d", i))
+		}
+		if after := share(); before != calls || after > calls/2 {
+			t.Errorf("%s: a share has %d calls without values, and %d with them", format, before, after)
+		}
+	}
+}
