@@ -5,9 +5,10 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
-// ClusterVersion is the newest version of the live rules that this program supports. A change to
-// the response or effect of any command must increase it, and must keep the old behavior while a
-// lower version is in force. Members are upgraded one at a time and must always agree.
+// ClusterVersion is the newest version of the live rules that this program supports. After the
+// first release, a change to the response or effect of any command must increase it, and must keep
+// the old behavior while a lower version is in force. Members are upgraded one at a time and must
+// always agree.
 const ClusterVersion = 2
 
 // stuckVersion is the version from which a cycle through a semaphore is a deadlock only if its
