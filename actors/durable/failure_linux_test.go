@@ -75,7 +75,7 @@ func TestStalledHistoryDoesNotPreventAStart(t *testing.T) {
 	must(t, fifo.Close())
 	eventually(t, "a new history file", func() bool {
 		m.openSession()
-		names, _, _ := history.List(filepath.Join(dir, historyDir))
+		names, _ := history.List(filepath.Join(dir, historyDir))
 		return len(names) > 1
 	})
 }

@@ -42,7 +42,7 @@ func (c *chapter) add(e *pb.Event) {
 func historyTexts(t testing.TB, dir string) (files []history.File, texts []string) {
 	t.Helper()
 	dir = filepath.Join(dir, historyDir)
-	files, _, err := history.List(dir)
+	files, err := history.List(dir)
 	must(t, err)
 	for _, file := range files {
 		in, err := history.Open(dir, file)

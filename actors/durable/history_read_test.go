@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -17,7 +15,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
-	"github.com/leasekeeper/lkactor/actors/durable/internal/peer"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/history"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -127,26 +124,6 @@ func TestSearchWarnsOfMembersThatAreDown(t *testing.T) {
 		eventually(t, "the loss of the quorum", func() bool { return b.Leader() == "" })
 		b.wantHistory("before gap (before) (during) after",
 			`member "b" has no leader`, `member "a": skipped`, `member "c": skipped`)
-	})
-}
-
-func TestSearchWarnsOfAnEarlierRelease(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		all, a, b, c := newClusterWithGap(t)
-		// This server has the identity of c, but no handlers for the history.
-		c.stop()
-		old, err := peer.Listen(address("c"), peer.Config{
-			Network: host{all.network, address("c")},
-			Logger:  slog.New(slog.DiscardHandler),
-			Timeout: all.timeout,
-		})
-		must(t, err)
-		old.Start(func(err error) { t.Error(err) })
-		defer old.Close()
-
-		must(t, os.Remove(a.historyPath(0)))
-		b.wantHistory("before gap (before) (during) after", `member "c": skipped its history: it runs an earlier release`)
 	})
 }
 
@@ -310,32 +287,5 @@ func TestHistoryFromBeforeARestoreIsNotContinued(t *testing.T) {
 		got, err := os.ReadFile(filepath.Join(dir, historyDir, "cluster-"+old.ClusterID(), name))
 		must(t, err)
 		equal(t, "the old file", string(got), string(want))
-	})
-}
-
-func TestUpgradeFromAHistoryOfCommands(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		m := start(t, tempDir(t), Config{})
-		m.acquire("in the snapshot")
-		must(t, m.snapshot(t.Context()))
-		m.acquire("in the log")
-		m.stop()
-		const name = "history-00000000000000000001.ndjson"
-		text := fmt.Sprintf(`{"lkactor":3,"cluster":%q}`+"\n"+`{"engine":{}}`+"\n", m.ClusterID())
-		checkpoint := fmt.Sprintf(`{"file":%q,"offset":%d,"applied":5}`, name, len(text))
-		dir := filepath.Join(m.dir, historyDir)
-		must(t, diskImage{name: []byte(text), "synced.json": []byte(checkpoint)}.writeTo(dir))
-
-		m = start(t, m.dir, Config{History: true})
-		m.acquire("after")
-		m.wantHistory("gap (in the snapshot) in the log after", "skipped 1 history file of commands")
-		time.Sleep(time.Minute)
-		recent := m.search(access.Local(), &pb.ReadHistoryRequest{From: timestamppb.Now()})
-		equal(t, "warnings about a later period", len(recent.Warnings), 0)
-		m.stopAndCheckHistory(0)
-		kept, err := os.ReadFile(filepath.Join(dir, name))
-		must(t, err)
-		equal(t, "the old file", string(kept), text)
 	})
 }

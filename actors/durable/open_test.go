@@ -109,7 +109,7 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 	}{
 		"another member":   {used, Config{Member: "b"}, `belongs to member "a", not "b"; set Config.Member`},
 		"higher format":    {inFormat(unknownFormat), Config{History: true}, "member.json: " + unknownFormatError},
-		"lower format":     {inFormat(member.Format - 1), Config{History: true}, "make a backup with the previous program"},
+		"lower format":     {inFormat(member.Format - 1), Config{History: true}, "member.json: unsupported format 2"},
 		"foreign file":     {with("notes.txt", "x"), Config{}, "contains notes.txt"},
 		"missing log":      {without(store.LogDir), Config{}, "replace this member or restore a backup"},
 		"missing mark":     {without(store.MarkFile), Config{}, "replace this member or restore a backup"},

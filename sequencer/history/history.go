@@ -37,10 +37,6 @@ const (
 	maxWindowBytes = 8 << 20
 )
 
-// ErrOldFormat is the error for the history of an earlier release.
-var ErrOldFormat = errors.New("this is a history of commands, from an earlier release; " +
-	"only the lkactor of that release can read it")
-
 type header struct {
 	Format  int    `json:"lkactor"`
 	Cluster string `json:"cluster"`
@@ -60,10 +56,9 @@ func ParseHeader(line []byte) (cluster string, err error) {
 	switch err := json.Unmarshal(line, &h); {
 	case err != nil || h.Format < 1:
 		return "", errors.New("not a history file: the header is missing")
-	case h.Format < format:
-		return "", ErrOldFormat
-	case h.Format > format:
-		return "", fmt.Errorf("history format %d is from a later release; upgrade lkactor", h.Format)
+	case h.Format != format:
+		return "", fmt.Errorf("unsupported history format %d: this lkactor reads only format %d; "+
+			"use the lkactor that wrote the file", h.Format, format)
 	}
 	return h.Cluster, nil
 }

@@ -349,19 +349,10 @@ func TestEndOfTheHistory(t *testing.T) {
 	}
 }
 
-func TestHistoryOfAnEarlierReleaseIsAGap(t *testing.T) {
+func TestDeletedStartIsNoGap(t *testing.T) {
 	_, dir := threeFiles(t)
 	if got := searchAll(t, dir); len(got.gaps()) > 0 || got.Warnings != nil {
 		t.Fatalf("files that were only deleted left %d gaps and the warnings %q", len(got.gaps()), got.Warnings)
-	}
-	must(t, os.WriteFile(filepath.Join(dir, "history-00000000000000000001.ndjson.gz"), nil, 0o600))
-	got := searchAll(t, dir)
-	if len(got.gaps()) != 1 || !strings.Contains(fmt.Sprint(got.Warnings), "earlier release") {
-		t.Errorf("got %d gaps and the warnings %q", len(got.gaps()), got.Warnings)
-	}
-	later := &pb.ReadHistoryRequest{From: timestamppb.New(origin.Add(time.Second))}
-	if got := search(t, later, access.Local(), dir); len(got.gaps()) > 0 || got.Warnings != nil {
-		t.Errorf("a later period has %d gaps and the warnings %q", len(got.gaps()), got.Warnings)
 	}
 }
 

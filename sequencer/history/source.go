@@ -15,8 +15,6 @@ type Source struct {
 	Member string
 	// Files lists the files, oldest first.
 	Files []File
-	// OldFiles is the number of files in the format of earlier releases.
-	OldFiles int
 	// Open opens one of Files, which may be compressed. Its error may be shown to any user.
 	Open func(File) (io.ReadCloser, error)
 

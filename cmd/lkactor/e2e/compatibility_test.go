@@ -10,17 +10,17 @@ import (
 	"github.com/leasekeeper/lkactor/actors/client"
 )
 
-// These tests read files that earlier programs wrote. If one fails, fix the code: the files must
+// These tests read files that version 0.1 wrote. If one fails, fix the code: the files must
 // never be regenerated. A README next to them describes them.
 
 // etlSession is the ID of the session that holds "exports" in the files of 0.1.
 const etlSession = "e0048672-9162-446f-a4cf-ca988582720d"
 
-// newShellWithFiles starts a parallel test in a directory with a copy of the files of a version.
-func newShellWithFiles(t *testing.T, version string) *shell {
+// newShellWithFiles starts a parallel test in a directory with a copy of the files of 0.1.
+func newShellWithFiles(t *testing.T) *shell {
 	t.Parallel()
 	sh := newShell(t)
-	files := os.DirFS("testdata/" + version)
+	files := os.DirFS("testdata/v0.1")
 	check(t, os.CopyFS(sh.dir, files))
 	return sh
 }
@@ -39,39 +39,25 @@ func checkStoredValues(sh *shell, address string, values map[string]string) {
 	}
 }
 
-func TestPrereleaseDataDirectoryIsRefused(t *testing.T) {
-	sh := newShellWithFiles(t, "prerelease")
-	sh.write("data/raft.db", "a log in the old format")
+func TestDataDirectoryInAnotherFormatIsRefused(t *testing.T) {
+	t.Parallel()
+	sh := newShell(t)
+	sh.run("mkdir data", 0, "")
+	sh.write("data/member.json", `{"lkactor_member":2}`)
+	sh.write("data/log", "a log in that format")
 	sh.run("cp -r data before", 0, "")
 	for command, code := range map[string]int{
 		"serve --listen 127.0.0.1:0 --data data": 78,
 		"verify data":                            1,
 		"backup --data data file":                1,
 	} {
-		sh.run("lkactor "+command, code, "make a backup with the previous program .* restore it .* with this one")
+		sh.run("lkactor "+command, code, "member.json: unsupported format 2: this lkactor supports only format 3")
 		sh.run("diff -r before data; test ! -e file", 0, "^$")
 	}
 }
 
-// This is the way out that the refusal recommends.
-func TestPrereleaseBackup(t *testing.T) {
-	sh := newShellWithFiles(t, "prerelease")
-	sh.run("lkactor restore offline.backup --data restored --token-floor 1000", 0, "")
-	sh.run("lkactor verify restored", 0, "intact")
-	_, address := sh.serve("--data restored")
-	sh.run("lkactor locks", 0, `^LOCK .*
-exports +revoked +exclusive +etl +\S+ +102 .*
-nightly +min-hold .* 101 .* (1d0h|23h59m) .*
-$`)
-	checkStoredValues(sh, address, map[string]string{"before": "first value", "after": "second value"})
-	sh.run("lkactor revoke --force --session 11a47615-40c7-4ae9-84d1-b13dac682d2c", 0, "Ended session etl@")
-	for _, lock := range []string{"exports", "idle", "new"} {
-		sh.run("lkactor run --lock "+lock+" -- printenv LKACTOR_TOKEN", 0, "^1001\n")
-	}
-}
-
 func TestV01DataDirectory(t *testing.T) {
-	sh := newShellWithFiles(t, "v0.1")
+	sh := newShellWithFiles(t)
 	sh.run("tar -xzf data.tar.gz --no-same-owner; lkactor verify data", 0, "intact")
 	_, address := sh.serve("--data data")
 	sh.run("lkactor locks", 0, `^LOCK .*
@@ -91,7 +77,7 @@ $`)
 }
 
 func TestV01Backup(t *testing.T) {
-	sh := newShellWithFiles(t, "v0.1")
+	sh := newShellWithFiles(t)
 	sh.run("lkactor restore state.backup --data restored --token-floor 1000", 0, "")
 	_, address := sh.serve("--data restored")
 	sh.run("lkactor locks", 0, `^LOCK .*
@@ -105,28 +91,19 @@ $`)
 	sh.run("lkactor run --lock exports -- printenv LKACTOR_TOKEN", 0, "^1001\n")
 }
 
-func TestV01HistoryIsRecognized(t *testing.T) {
-	sh := newShellWithFiles(t, "v0.1")
-	sh.run("tar -xzf data.tar.gz --no-same-owner; gzip -c data/history/*.ndjson >finished.gz", 0, "")
-	const want = "this is a history of commands, from an earlier release"
-	for _, file := range []string{"data/history/*.ndjson", "finished.gz"} {
-		sh.run("lkactor explain "+file, 65, want)
-		sh.run("lkactor replay "+file, 2, want)
-	}
-	sh.run("lkactor explain data", 65, want)
-}
+func TestV01History(t *testing.T) {
+	sh := newShellWithFiles(t)
+	sh.run("tar -xzf data.tar.gz --no-same-owner", 0, "")
+	const deadlock = `deadlock.*"younger"`
+	sh.run("lkactor explain data --problems", 0, deadlock)
 
-func TestV01HistoryIsAGapAfterAnUpgrade(t *testing.T) {
-	sh := newShellWithFiles(t, "v0.1")
-	sh.run("tar -xzf data.tar.gz --no-same-owner; cp data/history/*.ndjson old", 0, "")
 	server, _ := sh.serve("--data data")
 	sh.run("lkactor run --lock idle -- true", 0, "")
 	for _, explain := range []string{"lkactor explain ", "lkactor explain data "} {
 		sh.await(explain+"--lock idle", "with token 103")
 		sh.run(explain+"--lock exports --at now", 0, `held by "etl" on worker-1 .*token 102.*\n  1. "report".*\n  2. "mail"`)
-		sh.run(explain+"--problems --from 2000-01-01", 0, `(?s)the history has a gap before this time.*skipped 1 history file of commands`)
-		sh.run(explain+"--at 2000-01-01", 1, "skipped 1 history file of commands")
+		sh.run(explain+"--problems --from 2000-01-01", 0, deadlock)
 	}
 	server.stop()
-	sh.run("lkactor verify data; cmp old data/history/history-00000000000000000001.ndjson", 0, "intact")
+	sh.run("lkactor verify data", 0, "intact")
 }

@@ -193,26 +193,6 @@ func TestExplainDoesNotMakeTheServerWaitForAPager(t *testing.T) {
 	explain.finish(0, fmt.Sprintf("\n%d\n$", pages*sessions))
 }
 
-// A server that records commands responds like this to a viewer of all locks, and to any other user.
-func TestExplainSaysToUpgradeAnOldServer(t *testing.T) {
-	for code, rejection := range map[connect.Code]*pb.Error{
-		connect.CodeInvalidArgument: pb.Errorf(pb.Reason_REASON_INVALID_ARGUMENT,
-			"invalid ReadHistoryRequest: unknown field 3 in (lkactor.v1.ReadHistoryRequest)"),
-		connect.CodePermissionDenied: pb.Errorf(pb.Reason_REASON_PERMISSION_DENIED,
-			`permission denied: "team" does not have the viewer role on the empty prefix`),
-	} {
-		t.Run(code.String(), func(t *testing.T) {
-			sh := newFakeHistory(t, func(context.Context, *historyStream) error {
-				detail, _ := connect.NewErrorDetail(rejection)
-				err := connect.NewError(code, rejection)
-				err.AddDetail(detail)
-				return err
-			})
-			sh.run("lkactor explain", 1, "the server runs an earlier release.*\nUpgrade the server")
-		})
-	}
-}
-
 func TestExplainNeedsADurableServer(t *testing.T) {
 	sh, _ := newServer(t)
 	sh.run("lkactor explain", 1, "an in-memory server has no cluster, backups or history")

@@ -34,12 +34,6 @@ type RefusedError struct{ Reason string }
 
 func (e *RefusedError) Error() string { return e.Reason }
 
-// IsUnknownPath reports whether err is from a member whose release has no handler for the request.
-func IsUnknownPath(err error) bool {
-	refused, ok := errors.AsType[*RefusedError](err)
-	return ok && refused.Reason == unknownPathText
-}
-
 // A Dialer opens connections to other members. It remembers their IP addresses, for when the DNS
 // fails. It is safe for concurrent use.
 type Dialer struct {

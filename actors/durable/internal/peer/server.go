@@ -23,10 +23,6 @@ const (
 	maxUnreadBytes = 1 << 20
 )
 
-// unknownPathText is the response to a request that no handler accepts. It must not change, because
-// later releases recognize it.
-const unknownPathText = "this port is for cluster members"
-
 // An Audience is who may send a kind of request. The ID of a removed member is in none.
 type Audience int
 
@@ -147,7 +143,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set(FormatHeader, strconv.Itoa(member.Format))
 	// Browsers cannot speak HTTP/2 without TLS, so a web page cannot reach a member on loopback.
 	if _, pattern := s.mux.Handler(r); pattern == "" || r.ProtoMajor != 2 {
-		http.Error(w, unknownPathText, http.StatusNotFound)
+		http.Error(w, "this port is for cluster members", http.StatusNotFound)
 		return
 	}
 	s.mux.ServeHTTP(w, r)

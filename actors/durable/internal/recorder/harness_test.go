@@ -141,7 +141,7 @@ func readFile(t *testing.T, dir string, file history.File) []byte {
 func wantFiles(t *testing.T, dir string, want ...string) {
 	t.Helper()
 	var got []string
-	files, _, _ := history.List(dir)
+	files, _ := history.List(dir)
 	for _, file := range files {
 		text := readFile(t, dir, file)
 		last := file.Applied + uint64(bytes.Count(text, []byte("\n"))/2)

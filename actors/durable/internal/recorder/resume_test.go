@@ -144,7 +144,7 @@ func TestCommandsWithoutEventsLeaveNoGap(t *testing.T) {
 	r.Close()
 	run(t, dir, 101, 101)
 
-	files, _ := r.list()
+	files := r.list()
 	want := lines(slices.Concat(events(2, 2), events(101, 101))...)
 	if got := readFile(t, dir, files[0]); len(files) != 1 || !bytes.Equal(got, want) {
 		t.Errorf("got %d files, and in the first\n%swant one with\n%s", len(files), got, want)
@@ -169,7 +169,7 @@ func TestCrashAfterTheEndMark(t *testing.T) {
 			wantFiles(t, crashed, "1-3.")
 
 			run(t, crashed, 1, 5)
-			files, _ := r.list()
+			files := r.list()
 			got := bytes.Replace(readFile(t, crashed, files[0]), lines(mark(3)), nil, 1)
 			if want := lines(events(1, 5)...); !bytes.Equal(got, want) {
 				t.Errorf("got\n%swant\n%s", got, want)

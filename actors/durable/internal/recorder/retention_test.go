@@ -11,8 +11,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/leasekeeper/lkactor/sequencer/history"
 )
 
 func TestHistoryLeavesRoomForTheLog(t *testing.T) {
@@ -137,14 +135,11 @@ func TestAgeAndKeepAlivesBeginNoFile(t *testing.T) {
 	})
 }
 
-// oldNames are files in the format of earlier releases.
-var oldNames = []string{"history-00000000000000000001.ndjson.gz", "history-00000000000000000005.ndjson"}
-
-const oldBytes = 1000
+const writtenBytes = 1000
 
 func writeFiles(t *testing.T, dir string, names ...string) {
 	for _, name := range names {
-		text := fmt.Sprintf("%-*s\n", oldBytes-1, `{"lkactor":3,"cluster":"test"}`)
+		text := fmt.Sprintf("%-*s\n", writtenBytes-1, `{"lkactor":4,"cluster":"test"}`)
 		must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	}
 }
@@ -158,45 +153,38 @@ func wantNames(t *testing.T, dir string, want ...string) {
 	}
 }
 
-func TestOldFormatIsLeftAloneAndDeletedFirst(t *testing.T) {
+func TestUnknownFilesAreLeftAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		const name = "history-00000000000000000005.ndjson"
 		dir := tempDir(t)
-		writeFiles(t, dir, oldNames...)
+		writeFiles(t, dir, name)
 		r := &Recorder{dir: dir}
-		must(t, r.writeCheckpoint(position{File: oldNames[1], Offset: 500, Applied: 8}))
-		run(t, dir, 3, 4) // the log may have commands that the old files have too
+		must(t, r.writeCheckpoint(position{File: name, Offset: 500, Applied: 8}))
+		run(t, dir, 3, 4)
 		run(t, dir, 9, 10)
 		wantFiles(t, dir, "3-4", "9-10")
 
-		current := []string{fileName(3) + history.CompressedSuffix, fileName(9)}
-		for kept := 2; kept >= 0; kept-- {
-			const fileBytes = 5000
-			total := int64(fileBytes + 500 + kept*oldBytes)
-			r := Open(dir, Config{Cluster: "test", FileBytes: fileBytes, TotalBytes: total})
-			synctest.Wait()
-			r.Close()
-			wantNames(t, dir, slices.Concat(oldNames[2-kept:], current)...)
-			for _, name := range oldNames[2-kept:] {
-				if size := fileSize(filepath.Join(dir, name)); size != oldBytes {
-					t.Errorf("%s has %d bytes, want %d", name, size, oldBytes)
-				}
-			}
+		r = Open(dir, Config{Cluster: "test", FileBytes: 5000, TotalBytes: 1})
+		synctest.Wait()
+		r.Close()
+		wantNames(t, dir, name, fileName(9))
+		if size := fileSize(filepath.Join(dir, name)); size != writtenBytes {
+			t.Errorf("%s has %d bytes, want %d", name, size, writtenBytes)
 		}
 	})
 }
 
 func TestLargeDiskKeepsAFixedReserve(t *testing.T) {
 	r := &Recorder{dir: tempDir(t)}
-	names := slices.Concat(oldNames, []string{fileName(2), fileName(20), fileName(30)})
+	names := []string{fileName(2), fileName(5), fileName(10), fileName(20), fileName(30)}
 	writeFiles(t, r.dir, names...)
 	r.config.Warn = new(warnings).add
 	r.config.diskSpace = func(string) (free, total int64) {
-		files, old := r.list()
-		deleted := len(names) - len(files) - len(old)
-		return maxReserveBytes + int64(deleted*oldBytes), 1 << 40
+		deleted := len(names) - len(r.list())
+		return maxReserveBytes + int64(deleted*writtenBytes), 1 << 40
 	}
 	for deleted := range 4 {
-		must(t, r.makeRoom(int64(deleted*oldBytes), ""))
+		must(t, r.makeRoom(int64(deleted*writtenBytes), ""))
 		wantNames(t, r.dir, names[deleted:]...)
 	}
 }

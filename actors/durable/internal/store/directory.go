@@ -124,14 +124,8 @@ func readIdentity(dir string) (id member.Identity, err error) {
 	// The fields of another format may not fit, but the decoder still sets those that do.
 	err = json.Unmarshal(data, &id)
 	switch {
-	case id.Format > member.Format:
+	case id.Format > 0 && id.Format != member.Format:
 		return id, fmt.Errorf("%s: %w", path, member.CheckFormat(id.Format))
-	case id.Format > 0 && id.Format < member.Format:
-		return id, fmt.Errorf("%s: unsupported format %d, which an earlier lkactor wrote; stop all jobs and all "+
-			"members, make a backup with the previous program ('lkactor backup --data %s FILE'), and restore it into "+
-			"a new directory with this one ('lkactor restore FILE --id %s --data DIR'); in a cluster, do that only on "+
-			"the member whose log is longest, and add the others on empty directories (docs/guides/backup.md)",
-			path, id.Format, dir, id.Name)
 	case err != nil:
 		return id, corrupt(path, err)
 	case !hasChecksum:

@@ -22,8 +22,6 @@ func NewDirectory(dir string) (*Log, error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case len(source.Files) == 0 && source.OldFiles > 0:
-		return nil, fmt.Errorf("%s: %w", dir, history.ErrOldFormat)
 	case len(source.Files) == 0:
 		return nil, fmt.Errorf("%s has no history files; a server writes them to DATA/history", dir)
 	}
