@@ -159,7 +159,7 @@ func describeResponse(resp *pb.Response) string {
 	case *pb.Response_ListEvents:
 		out := fmt.Sprint("revision=", r.ListEvents.Revision)
 		for _, e := range r.ListEvents.Events {
-			line := fmt.Sprintln(e.Revision, e.Type, e.Session.GetName(), e.Lock, e.Cause)
+			line := fmt.Sprintln(e.Revision, e.Type, e.Session.GetName(), e.Lock, e.Cause, e.Once)
 			line = strings.NewReplacer("EVENT_TYPE_", "", "CAUSE_UNSPECIFIED", "").Replace(line)
 			out += "\n  " + strings.Join(strings.Fields(line), " ")
 		}

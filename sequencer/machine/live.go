@@ -172,23 +172,27 @@ func (m *Machine) changeStore(lock, key string, token lease.Token, command any) 
 	}
 	// A rejected write must not create a record. Without one, only the floor itself is accepted.
 	if m.locks.get(lock) == nil && token < m.floor {
-		return nil, m.rejectWrite(l, key, token)
+		return nil, m.rejectWrite(l, key, token, command)
 	}
 
 	l = m.ensureLock(lock)
 	response := m.commandLock(l, command)
 	if !response.OK {
-		return nil, m.rejectWrite(l, key, token)
+		return nil, m.rejectWrite(l, key, token, command)
 	}
 	return l, nil
 }
 
 // rejectWrite emits the event for a stale token and returns the error (F1).
-func (m *Machine) rejectWrite(l *lockRecord, key string, token lease.Token) *pb.Error {
+func (m *Machine) rejectWrite(l *lockRecord, key string, token lease.Token, command any) *pb.Error {
+	entry := lease.Entry{Lock: l.name, Token: token}
+	if done, ok := command.(*lockactor.MarkDone); ok {
+		entry.Once = done.Value
+	}
 	m.emit(&lease.Event{
 		Type:   lease.EventWriteRejected,
 		At:     m.now,
-		Entry:  lease.Entry{Lock: l.name, Token: token},
+		Entry:  entry,
 		Detail: &lease.EventDetail{User: m.live.user, Key: key, Accepted: l.Accepted},
 	})
 	return pb.Errorf(pb.Reason_REASON_STALE_TOKEN,
