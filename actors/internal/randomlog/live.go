@@ -144,6 +144,9 @@ func (g *liveGen) step() {
 	if g.percent(g.p.skips / 5) {
 		g.useRecords(c)
 	}
+	if g.percent(g.p.skips / 7) {
+		g.finishJob()
+	}
 
 	total := g.p.acquires
 	for _, a := range actions {

@@ -32,6 +32,25 @@ func (g *liveGen) makeSkippable(req *pb.AcquireRequest) {
 	}
 }
 
+// finishJob lets the first holder of a lock record its value and release, so that the queue moves.
+func (g *liveGen) finishJob() {
+	lock := g.lock()
+	holders := g.model.Apply(Command(int64(g.now), "", &pb.GetLockRequest{Lock: lock})).GetGetLock().Lock.Holders
+	if len(holders) == 0 {
+		return
+	}
+	h := holders[0]
+	user := h.Session.User
+	token := h.Lease.Token
+	if h.Once != "" && g.percent(70) {
+		if g.percent(20) { // the value is then recorded while requests for it are still queued
+			g.send(user, &pb.WriteRequest{Lock: lock, Key: reference.OnceKey, Value: h.Once, Token: token})
+		}
+		g.send(user, &pb.MarkDoneRequest{Lock: lock, Once: h.Once, Token: token})
+	}
+	g.send(user, &pb.ReleaseRequest{SessionId: h.Session.Id, Lock: lock, Token: token, SkipMinHold: g.percent(70)})
+}
+
 // useRecords records a value, or reads or rewrites a record.
 func (g *liveGen) useRecords(c *client) {
 	lock, token := g.lease(c)
