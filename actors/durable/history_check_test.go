@@ -99,7 +99,7 @@ func splitAtGaps(name string, events []*pb.Event) (chapters []*chapter) {
 
 // A ledger is the state that events add up to.
 type ledger struct {
-	claims   map[string][]*pb.Event // by lock: the events that began them, oldest first
+	claims   map[string][]*pb.Event // by lock: the events that began them, requests in queue order
 	tokens   map[string]int64       // by lock: the latest that was granted
 	revision uint64                 // 0 if it is unknown
 	gaps     int
@@ -120,6 +120,22 @@ func newLedger(repeated []*pb.Event) *ledger {
 }
 
 func (l *ledger) begin(e *pb.Event) { l.claims[e.Lock] = append(l.claims[e.Lock], proto.CloneOf(e)) }
+
+// enqueue adds a request at its position, which for a replacement is not the last (N13).
+func (l *ledger) enqueue(e *pb.Event) {
+	var position uint32
+	for i, claim := range l.claims[e.Lock] {
+		if claim.Type != pb.EventType_EVENT_TYPE_QUEUED {
+			continue
+		}
+		position++
+		if position == e.Position {
+			l.claims[e.Lock] = slices.Insert(l.claims[e.Lock], i, proto.CloneOf(e))
+			return
+		}
+	}
+	l.begin(e)
+}
 
 // find returns the index of a claim that has the lock and the session of e, or -1.
 func (l *ledger) find(kind pb.EventType, e *pb.Event) int {
@@ -145,7 +161,9 @@ func (l *ledger) apply(e *pb.Event) error {
 			l.claims[e.Lock] = slices.Delete(l.claims[e.Lock], i, i+1)
 		}
 		l.begin(e)
-	case pb.EventType_EVENT_TYPE_QUEUED, pb.EventType_EVENT_TYPE_MIN_HOLD_STARTED:
+	case pb.EventType_EVENT_TYPE_QUEUED:
+		l.enqueue(e)
+	case pb.EventType_EVENT_TYPE_MIN_HOLD_STARTED:
 		l.begin(e)
 	case pb.EventType_EVENT_TYPE_REVOKED:
 		i := l.find(pb.EventType_EVENT_TYPE_GRANTED, e)
@@ -173,6 +191,7 @@ func (l *ledger) String() string {
 			fmt.Fprintf(&text, "%q %v %v token %d", lock, e.Type, e.Session, e.Token)
 			if e.Type != pb.EventType_EVENT_TYPE_MIN_HOLD_STARTED {
 				fmt.Fprintf(&text, " %v slot %d of %d revoked %t", e.Mode, e.GetSlot(), e.Limit, e.Revoked)
+				fmt.Fprintf(&text, " latest %d once %q", e.Latest, e.Once)
 			}
 			text.WriteByte('\n')
 		}
@@ -250,6 +269,7 @@ func ledgerOf(state []*pb.SnapshotRecord) *ledger {
 			e := &pb.Event{
 				Type: pb.EventType_EVENT_TYPE_GRANTED, Lock: lock.Name, Session: sessions[c.SessionId], Token: c.Token,
 				Mode: c.Options.Mode, Slot: &c.Slot, Limit: c.Options.Limit, Revoked: c.Revoked,
+				Latest: c.Options.Latest, Once: c.Options.Once,
 			}
 			if c.Token == 0 {
 				e.Type = pb.EventType_EVENT_TYPE_QUEUED

@@ -111,6 +111,7 @@ func asWatched(e *pb.Event) *pb.Event {
 	return &pb.Event{
 		Revision: e.Revision, Type: e.Type, Time: e.Time, Lock: e.Lock, Session: e.Session, Mode: e.Mode, Token: e.Token,
 		Slot: e.Slot, Cause: e.Cause, User: e.User, Cycle: e.Cycle, Key: e.Key, AcceptedToken: e.AcceptedToken,
+		Latest: e.Latest, Once: e.Once, Position: e.Position, Successor: e.Successor,
 	}
 }
 
