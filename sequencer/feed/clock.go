@@ -104,6 +104,8 @@ func claimEvent(claim *pb.LockState_Claim, session *pb.SessionInfo) *pb.Event {
 		Session: session,
 		Mode:    claim.Options.Mode,
 		Limit:   claim.Options.Limit,
+		Latest:  claim.Options.Latest,
+		Once:    claim.Options.Once,
 		Token:   claim.Token,
 		Revoked: claim.Revoked,
 	}
