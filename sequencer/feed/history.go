@@ -145,7 +145,7 @@ func outcomeEvent(resp *pb.Response, clock Clock) *pb.Event {
 		return &pb.Event{Type: pb.EventType_EVENT_TYPE_REJECTED, Time: clock.wall(clock.now), Error: err}
 	}
 	switch result := resp.GetResult().(type) {
-	case *pb.Response_Write, *pb.Response_Delete:
+	case *pb.Response_Write, *pb.Response_Delete, *pb.Response_MarkDone:
 		return &pb.Event{Type: pb.EventType_EVENT_TYPE_WRITE_ACCEPTED, Time: clock.wall(clock.now)}
 	case *pb.Response_Acquire:
 		switch result.Acquire.Status {
@@ -189,7 +189,8 @@ func refusalEvent(resp *pb.AcquireResponse, clock Clock) *pb.Event {
 	return e
 }
 
-// addRequest copies the fields that many requests have in common. It never copies a stored value.
+// addRequest copies the fields that many requests have in common. It never copies what a Write
+// stores.
 func addRequest(e *pb.Event, cmd *pb.Command, m *machine.Machine) {
 	var args any
 	e.User = cmd.User
@@ -210,6 +211,7 @@ func addRequest(e *pb.Event, cmd *pb.Command, m *machine.Machine) {
 	if r, ok := args.(interface{ GetKey() string }); ok {
 		e.Key = r.GetKey()
 	}
+	e.Once = cmd.GetRequest().GetMarkDone().GetOnce()
 }
 
 // operation returns the name and the value of the field that is set in req, which may be nil.

@@ -41,7 +41,7 @@ type loggedEvent struct {
 // that end the session or its minimum hold. While a session is open, the state keeps it in memory
 // anyway.
 func (e *loggedEvent) size() int {
-	size := len(e.Lock)
+	size := len(e.Lock) + len(e.Once)
 	if e.Type == lease.EventClientEnded || e.Type == lease.EventMinHoldEnded {
 		size += wire.SessionSize(e.Client)
 	}

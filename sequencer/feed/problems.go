@@ -46,7 +46,7 @@ func (p *problem) event(user *access.User) *pb.Event {
 func (p *problems) record(e *loggedEvent, revision uint64, witness *Witness) {
 	var buffer *recent[problem]
 	var outage time.Duration
-	bytes := len(e.Lock)
+	bytes := len(e.Lock) + len(e.Once)
 	switch {
 	case e.Type == lease.EventDeadlock:
 		buffer = &p.deadlocks

@@ -184,3 +184,25 @@ func TestA6_SamplesCoverCompletePeriods(t *testing.T) {
 	f.Sleep(2 * SamplePeriod)
 	machinetest.WantLines(t, f.feed.Samples(f.Now()), describe, slices.Repeat([]string{"0 0s 0s"}, numSamples)...)
 }
+
+func TestA6_TimelineCountsValuesAndSuccessors(t *testing.T) {
+	f := New(0)
+	client := &lease.ClientInfo{Name: "old"}
+	successor := &lease.ClientInfo{Name: strings.Repeat("n", 1000)}
+	f.Add(&lease.Event{
+		Type:   lease.EventWithdrawn,
+		Cause:  lease.CauseReplaced,
+		Entry:  lease.Entry{Lock: "L", Client: client, Options: lease.Options{Latest: 6, Once: "monday"}},
+		Detail: &lease.EventDetail{Successor: &lease.Successor{Latest: 7, Client: successor}},
+	}, nil)
+	if got := f.Timeline("L", 0)[0]; got.Latest != 6 || got.Once != "monday" || got.Successor.GetLatest() != 7 {
+		t.Errorf("got %v, want the version, the value and the successor", got)
+	}
+	want := intervalBytes + wire.SessionSize(client) + wire.SessionSize(successor) + len("monday")
+	if f.timelines.bytes != want {
+		t.Errorf("the timelines count %d bytes, want %d", f.timelines.bytes, want)
+	}
+	if want := len("L") + len("monday"); f.log.bytes != want {
+		t.Errorf("the log counts %d bytes, want %d", f.log.bytes, want)
+	}
+}

@@ -28,6 +28,9 @@ type interval struct {
 	start, end lease.Instant
 	cause      lease.Cause
 	revoked    bool
+	latest     int64
+	once       string
+	successor  *lease.Successor
 }
 
 // A timeline is the recent history of one lock.
@@ -56,11 +59,20 @@ func (ts *timelines) record(e *lease.Event) {
 			end:     e.At,
 			cause:   e.Cause,
 			revoked: e.Revoked,
+			latest:  e.Latest,
+			once:    e.Once,
 		}
-		ts.add(e.Lock, ended, wire.SessionSize(e.Client))
+		bytes := wire.SessionSize(e.Client) + len(e.Once)
+		if e.Cause == lease.CauseReplaced {
+			ended.successor = e.Detail.Successor
+			if c := ended.successor.Client; c != nil {
+				bytes += wire.SessionSize(c)
+			}
+		}
+		ts.add(e.Lock, ended, bytes)
 	case e.FromQueue:
-		// The session's size is counted later, when its lease ends.
-		wait := interval{client: e.Client, start: e.At.Add(-e.Waited), end: e.At}
+		// The session and the value are counted later, when the lease ends.
+		wait := interval{client: e.Client, start: e.At.Add(-e.Waited), end: e.At, latest: e.Latest, once: e.Once}
 		ts.add(e.Lock, wait, 0)
 	}
 }
@@ -103,12 +115,15 @@ func (f *Feed) Timeline(lock string, now lease.Instant) []*pb.Interval {
 		duration := f.witness.length(span{past.start, past.end})
 		endedAgo := f.witness.length(span{past.end, now})
 		out = append(out, &pb.Interval{
-			Session:  wire.Session(past.client),
-			Token:    int64(past.token),
-			Duration: durationpb.New(duration),
-			EndedAgo: durationpb.New(endedAgo),
-			Cause:    pb.Cause(past.cause),
-			Revoked:  past.revoked,
+			Session:   wire.Session(past.client),
+			Token:     int64(past.token),
+			Duration:  durationpb.New(duration),
+			EndedAgo:  durationpb.New(endedAgo),
+			Cause:     pb.Cause(past.cause),
+			Revoked:   past.revoked,
+			Latest:    past.latest,
+			Once:      past.once,
+			Successor: wire.Successor(past.successor),
 		})
 	}
 	return out

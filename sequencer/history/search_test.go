@@ -435,3 +435,28 @@ func TestSearchReturnsFromAFileThatBeginsUnderAFastClock(t *testing.T) {
 		t.Errorf("got the warnings %q and\n%s", got.Warnings, text(got.Events))
 	}
 }
+
+func TestReplacementKeepsItsPositionWhereFilesOverlap(t *testing.T) {
+	s, members, dirs := newService(t, 2)
+	acquire := func(name string, latest int64) {
+		s.acquire(s.open("u", name, time.Hour), &pb.AcquireRequest{Lock: "L", Latest: latest})
+	}
+	acquire("holder", 0)
+	acquire("v6", 6)
+	acquire("plain", 0)
+	acquire("v7", 7)
+	acquire("v5", 5)
+	must(t, members[0].Stop())
+	acquire("late", 0)
+	must(t, members[1].Stop())
+
+	// The lock matters only in the second member's file, so the search must repeat its queue.
+	found := search(t, &pb.ReadHistoryRequest{Client: "late"}, access.Local(), dirs...)
+	var got []string
+	for _, e := range found.ofType(pb.EventType_EVENT_TYPE_QUEUED) {
+		got = append(got, fmt.Sprint(e.Session.Name, " ", e.Position))
+	}
+	if want := []string{"v7 0", "plain 0", "late 3"}; !slices.Equal(got, want) {
+		t.Errorf("got the requests and positions %q, want %q", got, want)
+	}
+}
