@@ -109,6 +109,39 @@ func TestJournalFailureStopsTheEngine(t *testing.T) {
 	})
 }
 
+func TestReplacedAndSkippedRequestsDoNotDistortMetrics(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		reader := metric.NewManualReader()
+		_, c := start(t, actors.Config{Meter: metric.NewMeterProvider(metric.WithReader(reader)).Meter("test")})
+		run := func(option client.Option) {
+			go c.WithLock(ctx, "L", func(context.Context, *client.Lease) error { return nil }, option)
+			time.Sleep(time.Second)
+		}
+		run(client.Once("monday"))
+		run(client.Once("monday"))
+		holder := must(c.NewSession(ctx, "holder"))
+		must(holder.Acquire(ctx, "L"))
+		run(client.Latest(2))
+		run(client.Latest(3))
+		run(client.Latest(1))
+		holder.Close()
+		synctest.Wait()
+
+		got := collect(t, reader)
+		for name, want := range map[string]float64{
+			"wait.duration":       3,
+			"wait.duration.count": 1,
+			"queue.length.count":  1,
+			"refusals":            0,
+		} {
+			if got["lkactor."+name] != want {
+				t.Errorf("lkactor.%s = %v, want %v", name, got["lkactor."+name], want)
+			}
+		}
+	})
+}
+
 func TestLoggerAndMeter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()
@@ -301,6 +334,7 @@ func collect(t *testing.T, reader metric.Reader) map[string]float64 {
 		case metricdata.Histogram[float64]:
 			for _, p := range data.DataPoints {
 				sums[m.Name] += p.Sum
+				sums[m.Name+".count"] += float64(p.Count)
 			}
 		}
 	}

@@ -233,7 +233,11 @@ func (m *metrics) recordEvent(e *lease.Event) {
 	switch e.Type {
 	case lease.EventQueued:
 		m.aborting = false
-		m.queueLength.Record(ctx, float64(e.Position))
+		// A request that never waits, or takes the place of another, does not lengthen the queue.
+		replaces := e.Detail != nil && e.Detail.Predecessor != nil
+		if e.Cause == 0 && !replaces {
+			m.queueLength.Record(ctx, float64(e.Position))
+		}
 	case lease.EventGranted:
 		if e.FromQueue {
 			m.grants.Add(ctx, 1, waited...)
@@ -242,7 +246,11 @@ func (m *metrics) recordEvent(e *lease.Event) {
 			m.grants.Add(ctx, 1, notWaited...)
 		}
 	case lease.EventWithdrawn:
-		m.waitTime.Record(ctx, time.Duration(e.Waited).Seconds(), notGranted...)
+		// The wait of a replaced request goes on in its successor, which reports all of it (N13).
+		skippedAtOnce := e.Cause == lease.CauseDone && e.Waited == 0
+		if e.Cause != lease.CauseReplaced && !skippedAtOnce {
+			m.waitTime.Record(ctx, time.Duration(e.Waited).Seconds(), notGranted...)
+		}
 	case lease.EventLeaseEnded:
 		if m.byCause[e.Cause] == nil {
 			m.byCause[e.Cause] = []metric.RecordOption{metric.WithAttributes(attribute.Stringer("cause", e.Cause))}
