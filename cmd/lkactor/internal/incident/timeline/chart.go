@@ -102,6 +102,8 @@ var symbols = []symbol{
 	{trace.Released, "released", "M-3 0a3 3 0 1 0 6 0a3 3 0 1 0-6 0Z"},
 	{trace.Expired, "expired", "M-8-4.5H0V4.5Z"},
 	{trace.Withdrawn, "left the queue", "M-4 0H4"},
+	{trace.Replaced, "replaced", "M0 5V-5M-4-1L0-5L4-1"},
+	{trace.Skipped, "skipped", "M-4-4L2 0L-4 4ZM4-4V4"},
 	{trace.Revoked, "revoked", "M0-4L4 0L0 4L-4 0Z"},
 	{forcedRevocation, "revoked by force", "M0-5L5 0L0 5L-5 0Z"},
 	{trace.MinHoldStarted, "minimum hold", "M-2-4V4M2-4V4"},
@@ -204,7 +206,7 @@ func (c *Chart) updateBar(e *trace.Event, text string, visible bool) *bar {
 			b.To = e.Expires.Seconds()
 		}
 		return b
-	case trace.Queued, trace.Granted, trace.Released, trace.Expired, trace.Withdrawn:
+	case trace.Queued, trace.Granted, trace.Released, trace.Expired, trace.Withdrawn, trace.Replaced, trace.Skipped:
 		delete(c.open, key)
 	default:
 		return nil
@@ -217,6 +219,9 @@ func (c *Chart) updateBar(e *trace.Event, text string, visible bool) *bar {
 	}
 	if e.Kind == trace.Queued || e.Kind == trace.Granted {
 		c.open[key] = c.newBar(e, text)
+	}
+	if e.Kind == trace.Replaced || e.Kind == trace.Skipped {
+		return nil // only a marker below the bars has room for its label
 	}
 	return b
 }
@@ -251,7 +256,14 @@ func label(e *trace.Event) string {
 		writer = fmt.Sprintf("by %s (token %d)", escape.Terminal(e.Client), e.Token)
 	}
 	switch e.Kind {
+	case trace.Replaced:
+		return fmt.Sprintf("%s replaced by version %d", escape.Terminal(e.Client), e.Successor.Latest)
+	case trace.Skipped:
+		return escape.Terminal(e.Client) + " skipped, already done for " + escape.Terminal(e.Once)
 	case trace.Wrote:
+		if e.Once != "" {
+			return escape.Terminal(e.Once) + " recorded as done " + writer
+		}
 		return "write " + writer
 	case trace.StaleWrite:
 		return "stale write " + writer + " rejected"

@@ -53,7 +53,14 @@ func (s *State) Add(e *Event) {
 	case Queued, Granted, MinHoldStarted:
 		s.added++
 		s.claims[key] = &Claim{Event: *e, Revoked: e.revoked, order: s.added}
-	case Released, Expired, Withdrawn, MinHoldEnded:
+	case Replaced:
+		// The successor has just been queued, and takes the place of the first that it replaces (N13).
+		successor := s.claims[holder{e.Lock, e.Successor.Client}]
+		if c := s.claims[key]; c != nil && successor != nil {
+			successor.order = min(successor.order, c.order)
+		}
+		delete(s.claims, key)
+	case Released, Expired, Withdrawn, Skipped, MinHoldEnded:
 		delete(s.claims, key)
 	case Renewed, Revoked:
 		if c := s.claims[key]; c != nil {
@@ -140,7 +147,7 @@ func (l *LockState) String() string {
 	lines := []string{escape.Terminal(l.Lock) + ":"}
 	for _, c := range l.Holders {
 		line := fmt.Sprintf("  held by %s%s with token %d since %s",
-			describeOwner(c.session), c.mode(), c.Token, reference.format(c.At))
+			describeOwner(c.session), c.describeOptions(), c.Token, reference.format(c.At))
 		if c.Revoked {
 			line += ", revoked"
 		}
@@ -159,8 +166,8 @@ func (l *LockState) String() string {
 	}
 	for i, c := range l.Waiters {
 		waiter := describeClient(c.session)
-		since := reference.format(c.At)
-		lines = append(lines, fmt.Sprintf("  %d. %s%s has waited since %s", i+1, waiter, c.mode(), since))
+		since := reference.format(c.At) + c.inheritance()
+		lines = append(lines, fmt.Sprintf("  %d. %s%s has waited since %s", i+1, waiter, c.describeOptions(), since))
 	}
 	return strings.Join(lines, "\n")
 }

@@ -84,7 +84,13 @@ func (s *Summary) String() string {
 	rejections := english.Plural(s.counts[Failed], "rejected request", "")
 	staleWrites := english.Plural(s.counts[StaleWrite], "stale write", "")
 	deadlocks := english.Plural(s.counts[Deadlock], "deadlock", "")
-	lines := []string{s.Scope(), strings.Join([]string{grants, expiries, rejections, staleWrites, deadlocks}, ", ")}
+	totals := []string{grants, expiries, rejections, staleWrites, deadlocks}
+	for _, kind := range []Kind{Replaced, Skipped} {
+		if n := s.counts[kind]; n > 0 {
+			totals = append(totals, english.Plural(n, string(kind)+" request", ""))
+		}
+	}
+	lines := []string{s.Scope(), strings.Join(totals, ", ")}
 	if s.Partial {
 		lines = []string{strings.Join([]string{expiries, staleWrites, deadlocks}, ", ")}
 	}

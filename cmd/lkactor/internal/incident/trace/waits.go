@@ -42,7 +42,7 @@ func (w *Waits) Add(e *Event) {
 	switch e.Kind {
 	case Queued:
 		w.queued[key] = e.At
-	case Granted, Withdrawn:
+	case Granted, Withdrawn, Replaced, Skipped:
 		w.end(key, e.At)
 	case Gap:
 		w.endAll(e.At)
