@@ -8,6 +8,7 @@ import { lockMode, pageSize, revokedMark } from "../ui/lists.js";
 import { fullName, host, metadata, pastSessionLink, sessionLink, sessionOnHost } from "../ui/names.js";
 import { allProblems, problemList } from "../ui/problems.js";
 import { clearMinHoldButton, revokeLeaseButton } from "../ui/revoke.js";
+import { hasVersion, skipsCard, wasSkipped, workColumns } from "../ui/skips.js";
 import { endedBadly, timeline, timelineLegend } from "../ui/timeline.js";
 
 const problemsPerKind = 5;
@@ -57,6 +58,7 @@ export function view(app, { lock, intervals, problems, chain }) {
     lock.holderCount > 0 && holdersCard(app, lock),
     lock.waiterCount > 0 && queueCard(app, lock),
     hasTimeline && card("Timeline", timelineLegend(), timeline(lock, intervals, problems.rejectedWrites)),
+    skipsCard(app, lock.name, intervals),
     columns(
       historyCard(app, lock, intervals),
       card("Recent problems", null, problemList(allProblems(problems), problems.expiries)),
@@ -88,6 +90,7 @@ function holdersCard(app, lock) {
       ["Session", (holder) => [sessionLink(holder.session), revokedMark(holder.lease), circularMark(holder)]],
       ["Host", ({ session }) => host(session)],
       ["Metadata", ({ session }) => metadata(session), "optional"],
+      ...workColumns(holders),
       lock.limit > 0 && ["Slot", ({ lease }) => lease.slot ?? none(), "number"],
       ["Token", ({ lease }) => lease.token, "number"],
       ["Since", ({ heldFor }) => timeBefore(app, heldFor), "number"],
@@ -103,11 +106,14 @@ function queueCard(app, lock) {
   const waiters = lock.waiters.slice(0, pageSize);
   return card(
     "Queue",
-    "First come, first served",
+    waiters.some(hasVersion)
+      ? "A higher version takes over the position and the wait of a lower one"
+      : "First come, first served",
     table(waiters, ({ session }) => session.id, [
       ["Session", ({ session, position }) => [h("span", { class: "position" }, position), sessionLink(session)]],
       ["Host", ({ session }) => host(session)],
       ["Metadata", ({ session }) => metadata(session), "optional"],
+      ...workColumns(waiters),
       ["Mode", ({ mode, limit }) => (limit ? `semaphore of ${limit}` : enumText(mode)), "fit"],
       ["Since", ({ waitedFor }) => timeBefore(app, waitedFor), "number"],
       ["Waiting for", ({ waitedFor }) => duration(waitedFor), "number"],
@@ -117,7 +123,8 @@ function queueCard(app, lock) {
 }
 
 function historyCard(app, lock, intervals) {
-  const ended = intervals.filter(({ cause }) => cause !== "CAUSE_UNSPECIFIED").reverse();
+  const isListed = (interval) => interval.cause !== "CAUSE_UNSPECIFIED" && !wasSkipped(interval);
+  const ended = intervals.filter(isListed).reverse();
   if (!ended.length) return card("History", null, note("No lease has ended recently."));
   const outcome = (interval) => {
     const cause = enumText(interval.cause);
@@ -135,6 +142,7 @@ function historyCard(app, lock, intervals) {
     table(ended, ({ session, token }) => `${session.id} ${token}`, [
       ["Session", ({ session }) => pastSessionLink(session, lock.name)],
       ["Host", ({ session }) => host(session)],
+      ...workColumns(ended),
       ["Outcome", outcome, "fit"],
       ["Token", ({ token }) => (token === "0" ? none() : token), "number"],
       ["Duration", (interval) => duration(interval.duration), "number"],

@@ -8,6 +8,7 @@ import { pageSize, pager, revokedMark, sessionState } from "../ui/lists.js";
 import { awaitedLink, fullName, host, lockLink, name, sessionLink } from "../ui/names.js";
 import { allProblems, problemList } from "../ui/problems.js";
 import { revokeLeaseButton, revokeSessionButton } from "../ui/revoke.js";
+import { skipsCard } from "../ui/skips.js";
 import { fullPage } from "../ui/states.js";
 
 const problemsPerKind = 5;
@@ -27,19 +28,19 @@ export async function load({ id: sessionId, lock }) {
   ]);
   const events = allProblems(problems);
   if (state && chain) return { ...state, chain, problems: events };
-  let ended = events[0]?.session;
-  if (!ended) ended = await findInTimeline(lock, sessionId);
-  return { ended, problems: events };
+  const intervals = await findInTimeline(lock, sessionId);
+  const ended = (events[0] ?? intervals[0])?.session;
+  return { ended, intervals, problems: events };
 }
 
 async function findInTimeline(lock, sessionId) {
-  if (!lock) return undefined;
+  if (!lock) return [];
   const response = await call("GetLock", { lock, timeline: true }).catch(ignore("permission_denied"));
-  const interval = response?.timeline?.find(({ session }) => session.id === sessionId);
-  return interval?.session;
+  return response?.timeline?.filter(({ session }) => session.id === sessionId) ?? [];
 }
 
-export function view(app, { session, contended, contendedCount, blocked, blockedTruncated, chain, ended, problems }) {
+export function view(app, data) {
+  const { session, contended, contendedCount, blocked, blockedTruncated, chain, ended, intervals, problems } = data;
   const problemsCard = problems.length > 0 && card("Recent problems", null, problemList(problems, []));
   const parent = { text: "Sessions", href: href("sessions") };
   if (ended) {
@@ -47,7 +48,7 @@ export function view(app, { session, contended, contendedCount, blocked, blocked
     const details = card("Details", null, explanation, facts(sessionFacts(ended)));
     return [
       heading(fullName(ended.name), { parent, status: badge("neutral", "ended") }),
-      columns([details, problemsCard], metadataCard(ended)),
+      columns([details, skipsCard(app, app.params.lock, intervals), problemsCard], metadataCard(ended)),
     ];
   }
   if (!session) {

@@ -59,7 +59,8 @@ function describe(event, expiries) {
   const holder = expiries.find((expiry) => expiry.lock === lock && expiry.token === token)?.session;
   const text = [
     ["A job", event.user && [" of user ", name(event.user)]],
-    [" tried to write key ", name(event.key), " under ", lockLink(lock), ` with token\u00a0${token}`],
+    event.once ? [" tried to record ", name(event.once), " as done"] : [" tried to write key ", name(event.key)],
+    [" under ", lockLink(lock), ` with token\u00a0${token}`],
     holder && [", last held by ", sessionOnHost(holder)],
     `. The store had accepted ${event.acceptedToken}.`,
   ];

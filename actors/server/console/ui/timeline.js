@@ -2,6 +2,7 @@ import { h } from "../dom.js";
 import { duration, percent, seconds, secondsSince } from "../format.js";
 import { muted } from "./components.js";
 import { host, name } from "./names.js";
+import { hasVersion } from "./skips.js";
 
 // The timeline has a row for each past session, plus at most maxCurrent holders and maxCurrent
 // waiters.
@@ -37,13 +38,13 @@ export function timeline(lock, intervals, rejectedWrites) {
     const token = interval.token !== "0" && interval.token;
     let tone = "waiting";
     if (token) tone = endedBadly(interval) ? "bad" : "held";
-    return { session: interval.session, token, tone, start: end + seconds(interval.duration), end };
+    return { ...interval, token, tone, start: end + seconds(interval.duration), end };
   });
   const holding = lock.holders.slice(0, maxCurrent).map(({ session, lease, heldFor }) => {
     return { session, token: lease.token, tone: lease.revoked ? "bad" : "held", start: seconds(heldFor), end: 0 };
   });
-  const waiting = lock.waiters.slice(0, maxCurrent).map(({ session, waitedFor }) => {
-    return { session, tone: "waiting", start: seconds(waitedFor), end: 0 };
+  const waiting = lock.waiters.slice(0, maxCurrent).map(({ session, latest, waitedFor }) => {
+    return { session, latest, tone: "waiting", start: seconds(waitedFor), end: 0 };
   });
   const bars = [...past, ...holding, ...waiting].sort((a, b) => b.start - a.start);
 
@@ -53,9 +54,11 @@ export function timeline(lock, intervals, rejectedWrites) {
   const ticks = Array.from({ length: Math.floor(span / step) + 1 }, (_, i) => i * step);
   const at = (time) => ({ right: percent(time / span) });
 
-  const drawBar = ({ token, tone, start, end }) => {
+  const drawBar = (bar) => {
+    const { token, tone, start, end } = bar;
     const action = token ? `Held token ${token}` : "Waited";
-    const title = `${action} for ${duration(start - end)}`;
+    let title = `${action} for ${duration(start - end)}`;
+    if (!token && hasVersion(bar) && start > end) title += ", counting any requests that it replaced";
     const style = { ...at(end), width: percent((start - end) / span) };
     const writes = rejectedWrites.filter((write) => write.token === token && secondsSince(write.time) < span);
     return [
