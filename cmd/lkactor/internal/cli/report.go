@@ -50,7 +50,7 @@ type Table[T any] struct {
 	Rows   func(T) [][]string // an empty cell is shown as "-"
 	Empty  string             // goes to standard error if there are no items
 
-	OmitEmptyLastColumn bool
+	Optional []string // the headers of the columns that are omitted if all their cells are empty
 }
 
 // Print prints items in aligned columns, or as one line of JSON each.
@@ -72,11 +72,13 @@ func (t Table[T]) Print(r *Reporter, items []T) error {
 	for _, item := range items {
 		rows = append(rows, t.Rows(item)...)
 	}
-	last := len(t.Header) - 1
-	hasLastCell := func(row []string) bool { return row[last] != "" }
-	if t.OmitEmptyLastColumn && !slices.ContainsFunc(rows[1:], hasLastCell) {
+	for _, header := range t.Optional {
+		column := slices.Index(rows[0], header)
+		if slices.ContainsFunc(rows[1:], func(row []string) bool { return row[column] != "" }) {
+			continue
+		}
 		for i := range rows {
-			rows[i] = rows[i][:last]
+			rows[i] = slices.Concat(rows[i][:column], rows[i][column+1:])
 		}
 	}
 	_, err := io.WriteString(r.Cmd.OutOrStdout(), align(rows))

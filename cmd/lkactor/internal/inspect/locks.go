@@ -22,6 +22,7 @@ func NewLocks() *cobra.Command {
 		Long: `List the locks that are in use and start with PREFIX. Each holder, waiter and
 minimum hold has a row. Waiters are in queue order. FOR is the time held or
 waited. PURPOSE appears if a session has a --reason or is from 'acquire'.
+VERSION and VALUE appear if a job has --latest or --once.
 To stop a holder, pass its TOKEN to 'lkactor revoke --token'.`,
 		Example: `  lkactor locks exports/
   lkactor locks --contended --json | jq -r .name`,
@@ -42,11 +43,11 @@ To stop a holder, pass its TOKEN to 'lkactor revoke --token'.`,
 		})
 		return cli.Table[*pb.Lock]{
 			Header: []string{
-				"LOCK", "STATE", "MODE", "SESSION", "HOST", "TOKEN", "FOR", "EXPIRES IN", "PURPOSE",
+				"LOCK", "STATE", "MODE", "SESSION", "HOST", "TOKEN", "FOR", "EXPIRES IN", "VERSION", "VALUE", "PURPOSE",
 			},
-			Rows:                lockRows,
-			Empty:               "No locks found.",
-			OmitEmptyLastColumn: true,
+			Rows:     lockRows,
+			Empty:    "No locks found.",
+			Optional: []string{"VERSION", "VALUE", "PURPOSE"},
 		}.Print(out, locks)
 	})
 }
@@ -98,15 +99,27 @@ func unlisted(lock *pb.Lock) int {
 	return int(lock.HolderCount+lock.WaiterCount) - len(lock.Holders) - len(lock.Waiters)
 }
 
+// A claim is a holder or a waiter.
+type claim interface {
+	GetSession() *pb.SessionInfo
+	GetLatest() int64
+	GetOnce() string
+}
+
 func lockRows(lock *pb.Lock) (rows [][]string) {
-	add := func(state, mode string, s *pb.SessionInfo, token, since, expires string) {
+	add := func(state, mode string, c claim, token, since, expires string) {
+		s := c.GetSession()
+		version := ""
+		if c.GetLatest() != 0 {
+			version = fmt.Sprint(c.GetLatest())
+		}
 		rows = append(rows, []string{
 			escape.Terminal(lock.Name), state, mode, cli.Cell(s.GetName()), cli.HostCell(s), token, since, expires,
-			escape.Message(s.Purpose()),
+			version, cli.Cell(c.GetOnce()), escape.Message(s.Purpose()),
 		})
 	}
 	if h := lock.MinHold; h != nil {
-		add("min-hold", "", h.Session, fmt.Sprint(h.Token), "", cli.Rounded(h.Remaining))
+		add("min-hold", "", &pb.Holder{Session: h.Session}, fmt.Sprint(h.Token), "", cli.Rounded(h.Remaining))
 	}
 	for _, h := range lock.Holders {
 		state := "held"
@@ -117,17 +130,17 @@ func lockRows(lock *pb.Lock) (rows [][]string) {
 		if h.Lease.Slot != nil {
 			mode = fmt.Sprintf("slot-%d", *h.Lease.Slot)
 		}
-		add(state, mode, h.Session, fmt.Sprint(h.Lease.Token), cli.Rounded(h.HeldFor), cli.Rounded(h.Lease.Remaining))
+		add(state, mode, h, fmt.Sprint(h.Lease.Token), cli.Rounded(h.HeldFor), cli.Rounded(h.Lease.Remaining))
 	}
 	for _, w := range lock.Waiters {
 		mode := cli.EnumName(w.Mode)
 		if w.Limit > 0 {
 			mode = fmt.Sprintf("limit-%d", w.Limit)
 		}
-		add("waiting", mode, w.Session, "", cli.Rounded(w.WaitedFor), "")
+		add("waiting", mode, w, "", cli.Rounded(w.WaitedFor), "")
 	}
 	if n := unlisted(lock); n > 0 {
-		add(fmt.Sprintf("(%d more)", n), "", nil, "", "", "")
+		add(fmt.Sprintf("(%d more)", n), "", new(pb.Waiter), "", "", "")
 	}
 	return rows
 }

@@ -173,15 +173,20 @@ func (b *blocker) revokeCommand(force bool) string {
 	if strings.HasPrefix(b.lock, "-") {
 		words = append(words, "--")
 	}
-	switch {
-	case plainWord.MatchString(b.lock):
-		words = append(words, b.lock)
-	case strings.ContainsFunc(b.lock, escape.Hidden):
-		words = append(words, `"${LOCK:?}"`)
-	default:
-		words = append(words, "'"+strings.ReplaceAll(b.lock, "'", `'\''`)+"'")
-	}
+	words = append(words, shellWord(b.lock, "LOCK"))
 	return strings.Join(words, " ")
+}
+
+// shellWord quotes a name for a shell. A name that is unsafe to print becomes a variable, which the
+// user must set.
+func shellWord(name, variable string) string {
+	switch {
+	case plainWord.MatchString(name):
+		return name
+	case strings.ContainsFunc(name, escape.Hidden):
+		return `"${` + variable + `:?}"`
+	}
+	return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
 }
 
 func revokeSession(ctx context.Context, c *client.Client, out *cli.Reporter, idOrName string, force bool) error {

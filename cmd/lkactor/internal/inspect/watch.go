@@ -53,6 +53,10 @@ repeated, even if the leader changes. During an outage, watch keeps retrying.`,
 			if err != nil {
 				return cli.ServiceError(err)
 			}
+			neverWaited := e.Type == pb.EventType_EVENT_TYPE_QUEUED && e.Cause != pb.Cause_CAUSE_UNSPECIFIED
+			if neverWaited && !out.JSON {
+				continue // the next event withdraws the request, and says why
+			}
 			if err := out.Print(e, "%s", formatEvent(e)); err != nil {
 				return err
 			}
@@ -76,10 +80,20 @@ func formatEvent(e *pb.Event) string {
 	add(e.Mode == pb.Mode_MODE_SHARED, "mode", cli.EnumName(e.Mode))
 	add(e.Slot != nil, "slot", e.GetSlot())
 	add(e.Token != 0, "token", e.Token)
+	add(e.Latest != 0, "version", e.Latest)
+	add(e.Once != "", "value", escape.Terminal(e.Once))
 	add(e.Key != "", "key", escape.Terminal(e.Key))
 	add(e.AcceptedToken != 0, "accepted-token", e.AcceptedToken)
 	add(e.Cause != pb.Cause_CAUSE_UNSPECIFIED, "cause", cli.EnumName(e.Cause))
 	add(e.User != "", "user", escape.Terminal(e.User))
+	switch s := e.Successor; {
+	case e.Cause == pb.Cause_CAUSE_DONE:
+		fmt.Fprintf(&text, " (skipped, already done for %s)", escape.Terminal(e.Once))
+	case s.GetSession() != nil:
+		fmt.Fprintf(&text, " (replaced by version %d of %s)", s.Latest, cli.SessionLabel(s.Session))
+	case s != nil:
+		fmt.Fprintf(&text, " (replaced by version %d, which the lock has recorded)", s.Latest)
+	}
 	for _, edge := range e.Cycle {
 		fmt.Fprintf(&text, "\n    %s waits for %s on %s",
 			cli.SessionLabel(edge.Waiter), cli.SessionLabel(edge.Blocker), escape.Terminal(edge.Lock))

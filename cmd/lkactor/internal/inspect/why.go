@@ -73,7 +73,7 @@ the job's usual duration, the job probably hangs.`,
 			}
 		}
 		if tree.text.Len() == 0 {
-			return errors.Join(fmt.Errorf("found no open session or lock in use named %q", args[0]), denied)
+			return errors.Join(notInUseError(args[0], onlyLock), denied)
 		}
 
 		if err := tree.addRefusals(ctx); err != nil {
@@ -89,6 +89,16 @@ the job's usual duration, the job probably hangs.`,
 		fields := cli.Fields{"blocker": tree.blocker, "locks": tree.locks, "refusingLeases": tree.refusing}
 		return out.Print(fields, "%s", text)
 	})
+}
+
+// notInUseError returns the error for a name that matches nothing. Its job may have ended.
+func notInUseError(name string, isLock bool) error {
+	flag := "--client"
+	if isLock {
+		flag = "--lock"
+	}
+	return fmt.Errorf("found no open session or lock in use named %q\nFor a job that has ended, run: lkactor explain %s %s",
+		name, flag, shellWord(name, "NAME"))
 }
 
 // printOverview prints the root blockers, and then the leases that have refused requests.
