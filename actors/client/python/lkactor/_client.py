@@ -11,7 +11,7 @@ from typing import Any, ClassVar, overload
 
 from ._block import Block, scope
 from ._clock import Waiter, now, run, wait_blocking
-from ._decorator import Decorator, SkippingDecorator, decorate
+from ._decorator import Decorator, SkippingDecorator, decorate, lock_for_call
 from ._dispatcher import Call
 from ._lease import Lease
 from ._lock import Lock, check_seconds, in_name_order
@@ -21,7 +21,6 @@ from ._session import Options, Session, only_lease
 from ._state import LockState, lock_state
 from ._tasks import NOBODY, Caller, current_caller
 from ._transport import Transport
-from ._turn import RESERVED_PREFIX, Turn, check_locks, check_once_value
 from ._wire import Message, duration
 from .errors import Error
 
@@ -43,7 +42,7 @@ class Client:
         server: Comma-separated host:port list (LKACTOR_SERVER, default 127.0.0.1:7411).
         name: The label of this client's sessions (default: the name of the script).
         ttl: How many seconds a session outlives its last keepalive, from 0.1 to 86,400 (N1).
-        metadata: Session metadata, in addition to host and pid. No key may begin with "lkactor.".
+        metadata: Session metadata, in addition to host and pid.
         connect_timeout: How many seconds to try to reach the service before UnavailableError.
         api_key_file: A file with the API key (LKACTOR_API_KEY_FILE).
         ca: A CA bundle for verifying the server (LKACTOR_CA, default: system roots).
@@ -69,9 +68,6 @@ class Client:
     ) -> None:
         check_seconds("ttl", ttl, 0.1, 86400)
         check_seconds("connect_timeout", connect_timeout)
-        for label in metadata or {}:
-            if str(label).startswith(RESERVED_PREFIX):
-                raise ValueError(f"metadata key {label!r}: the prefix {RESERVED_PREFIX!r} is reserved; rename the key")
         if uwsgi_blocks_threads():
             # This is no error, because locks within a request work. Unlike the logger, a warning
             # is visible without any configuration.
@@ -102,7 +98,7 @@ class Client:
         limit: int = 0,
         min_hold: float = 0,
         max_queue: int = 0,
-        latest: bool = False,
+        latest: int | None = None,
         once: str | None = None,
     ) -> Block[Lease]:
         """Hold a lock for the duration of a with or async with block, in a session of its own.
@@ -112,30 +108,16 @@ class Client:
         holds, or that a parent "lkactor run" holds, raises AlreadyHeldError.
 
         The timeout is the time in the queue before LockedError, in seconds. 0 tries once, and None
-        waits forever. Lock describes shared, limit, min_hold and max_queue.
+        waits forever. Lock describes the other options.
 
-        With latest, the job gives way to waiting jobs that have this option and arrived later. Once
-        one of them has started its work, ReplacedError is raised instead of running the block. The
-        option cannot be combined with timeout=0 or max_queue.
-
-        With once, AlreadyDoneError is raised instead of running the block if a job has succeeded
-        for this value, of 1 to 64 bytes. A block succeeds if it ends without an exception.
-
-        Both options need an exclusive lock, and record the job in its built-in store. If that fails
-        after the work, NotRecordedError is raised. docs/guides/skipping.md has the guarantees.
+        With once, a block that ends without an exception has succeeded. If that cannot be recorded,
+        NotRecordedError is raised. docs/guides/skipping.md has the guarantees of latest and once.
         """
-        lock = Lock(name, shared=shared, limit=limit, min_hold=min_hold, max_queue=max_queue)
-        options = Options([lock], timeout, releasable=False, latest=latest, once=once)
+        lock = Lock(name, shared=shared, limit=limit, min_hold=min_hold, max_queue=max_queue, latest=latest, once=once)
+        options = Options([lock], timeout, releasable=False)
         return Block(lambda wait: only_lease(self._hold(wait, options)))
 
-    def lock_all(
-        self,
-        locks: Iterable[str | Lock],
-        *,
-        timeout: float | None = None,
-        latest: bool = False,
-        once: str | None = None,
-    ) -> Block[dict[str, Lease]]:
+    def lock_all(self, locks: Iterable[str | Lock], *, timeout: float | None = None) -> Block[dict[str, Lease]]:
         """Like lock, but hold all of the locks or none, and yield their leases by name.
 
         A string stands for an exclusive lock. The locks are acquired in name order, and the call
@@ -146,14 +128,19 @@ class Client:
         acquire more locks in the block, use Client.session with Session.lock_all and Session.lock.
         A nested Client.lock has another session, which hides deadlocks from the service.
 
-        latest and once need exactly one exclusive lock, which cannot be released early.
+        At most one of the locks can have once, and its lease cannot be released early.
         """
-        options = Options(in_name_order(locks), timeout, latest=latest, once=once)
+        options = Options(in_name_order(locks), timeout)
         return Block(lambda wait: self._hold(wait, options))
 
     @overload
     def with_lock(
-        self, lock: str | Lock, /, *others: str | Lock, timeout: float | None = None, latest: bool = False
+        self,
+        lock: str | Lock,
+        /,
+        *others: str | Lock,
+        timeout: float | None = None,
+        latest: int | Callable[..., int] | None = None,
     ) -> Decorator: ...
 
     @overload
@@ -163,7 +150,7 @@ class Client:
         /,
         *others: str | Lock,
         timeout: float | None = None,
-        latest: bool = False,
+        latest: int | Callable[..., int] | None = None,
         once: Callable[..., str] | None,
     ) -> SkippingDecorator: ...
 
@@ -173,32 +160,39 @@ class Client:
         /,
         *others: str | Lock,
         timeout: float | None = None,
-        latest: bool = False,
+        latest: int | Callable[..., int] | None = None,
         once: Callable[..., str] | None = None,
     ) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
         """Return a decorator that runs each call of a plain or async function as in lock_all.
 
         The function gets its leases from current_lease. Generators raise TypeError.
 
-        once receives the arguments of each call and returns its value. If a job has succeeded for
-        that value, the call is skipped and returns None. All other errors are those of lock_all.
+        latest and once apply to the first argument. once is a function that receives the arguments
+        of each call and returns its value. latest is such a function, or a fixed version.
+
+        If a job has succeeded for the value, the call is skipped, logs a warning and returns None.
+        All other errors, including ReplacedError, are those of lock_all.
         """
-        options = Options(in_name_order([lock, *others]), timeout, latest=latest)
-        if once is not None:
-            check_locks("once", options.locks)
-            if not callable(once):
-                raise TypeError(
-                    f"once={once!r} would be the same for every call; "
-                    "pass a function of the call's arguments, such as once=lambda day: day"
-                )
+        first = lock if isinstance(lock, Lock) else Lock(lock)
+        for item in in_name_order([first, *others]):
+            if item.latest or item.once:
+                raise ValueError(f"{item!r}: name this lock first, and pass latest and once to with_lock itself")
+        if once is not None and not callable(once):
+            raise TypeError(
+                f"once={once!r} would be the same for every call; "
+                "pass a function of the call's arguments, such as once=lambda day: day"
+            )
+        if first.shared and (latest or once):
+            raise ValueError(f"latest and once apply to the first lock, {first!r}; name an exclusive lock first")
+
+        def options(first: Lock) -> Options:
+            return Options(in_name_order([first, *others]), timeout)
 
         def new_block(*args: Any, **kwargs: Any) -> Block[dict[str, Lease]]:
-            value = None
-            if once is not None:
-                value = once(*args, **kwargs)
-                check_once_value(value)  # None must not switch the option off
-            return Block(partial(self._hold, options=replace(options, once=value)))
+            return Block(partial(self._hold, options=options(lock_for_call(first, latest, once, args, kwargs))))
 
+        # Check the options now, with placeholders for what each call will compute.
+        options(replace(first, latest=1 if callable(latest) else latest, once="..." if once else None))
         return partial(decorate, new_block=new_block)
 
     def acquire(
@@ -210,12 +204,14 @@ class Client:
         limit: int = 0,
         min_hold: float = 0,
         max_queue: int = 0,
+        latest: int | None = None,
     ) -> Lease:
         """Like lock, but hold the lock until Lease.release is called or the process ends.
 
         The lease belongs to no thread or task, so a second acquire of the lock waits its turn.
+        There is no option once, because a release does not show whether the work has succeeded.
         """
-        lock = Lock(name, shared=shared, limit=limit, min_hold=min_hold, max_queue=max_queue)
+        lock = Lock(name, shared=shared, limit=limit, min_hold=min_hold, max_queue=max_queue, latest=latest)
         options = Options([lock], timeout, owned=False)
         block = Block(lambda wait: only_lease(self._hold(wait, options)))
         lease = block.__enter__()
@@ -266,10 +262,7 @@ class Client:
     @scope
     async def _hold(self, wait: Waiter, options: Options) -> AsyncIterator[dict[str, Lease]]:
         owner = current_caller(wait) if options.owned else NOBODY
-        turn = None
-        if options.latest or options.once:
-            turn = Turn(self._transport, options.locks, options.latest, options.once)
-        async with self._open(wait, owner, turn) as session, session._hold(wait, options, close=True) as leases:
+        async with self._open(wait, owner) as session, session._hold(wait, options, close=True) as leases:
             yield leases
 
     @scope
@@ -283,12 +276,10 @@ class Client:
                 raise Error(f"session {session.id} is left to expire, because a block is still using its locks")
 
     @scope
-    async def _open(self, wait: Waiter, owner: Caller, turn: Turn | None = None) -> AsyncIterator[Session]:
+    async def _open(self, wait: Waiter, owner: Caller) -> AsyncIterator[Session]:
         metadata = {"host": socket.gethostname(), "pid": str(os.getpid())} | self._metadata
-        if turn:
-            metadata |= turn.metadata()
         body = {"name": self._name, "ttl": duration(self._ttl), "metadata": metadata}
-        session = Session(self._transport, self._ttl, self._connect_timeout, owner, turn)
+        session = Session(self._transport, self._ttl, self._connect_timeout, owner)
         try:
             await session._open(wait, body)
             yield session

@@ -1,14 +1,18 @@
 """Functions that hold locks during each call."""
 
 import inspect
+import shlex
 from collections.abc import Callable, Coroutine, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
+from dataclasses import replace
 from functools import wraps
 from typing import Any, ParamSpec, Protocol, TypeVar, overload
 
 from ._block import Block
 from ._lease import Lease
+from ._lock import Lock, check_latest, check_once
+from ._log import warn_visibly
 from .errors import AlreadyDoneError
 
 P = ParamSpec("P")
@@ -47,6 +51,25 @@ def current_lease(lock: str) -> Lease:
     return lease
 
 
+def lock_for_call(
+    lock: Lock,
+    latest: int | Callable[..., int] | None,
+    once: Callable[..., str] | None,
+    args: tuple[Any, ...],
+    kwargs: dict[str, Any],
+) -> Lock:
+    """Return lock with the version and value of one call."""
+    # Lock accepts None, but a function that returns it must not switch its option off.
+    if callable(latest):
+        latest = latest(*args, **kwargs)
+        check_latest(lock.name, latest)
+    value = None
+    if once is not None:
+        value = once(*args, **kwargs)
+        check_once(lock.name, value)
+    return replace(lock, latest=latest, once=value)
+
+
 def decorate(function: Callable[..., Any], new_block: Callable[..., Block[dict[str, Lease]]]) -> Callable[..., Any]:
     """Run each call of function in the block that new_block returns for the same arguments."""
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
@@ -59,9 +82,10 @@ def decorate(function: Callable[..., Any], new_block: Callable[..., Block[dict[s
         try:
             with block as leases, _exposing(leases):
                 return _finished(function, function(*args, **kwargs))
-        except AlreadyDoneError:
+        except AlreadyDoneError as e:
             if leases is not None:  # the error is from another job inside the function
                 raise
+            _log_skip(e)
         return None
 
     @wraps(function)
@@ -72,12 +96,20 @@ def decorate(function: Callable[..., Any], new_block: Callable[..., Block[dict[s
             async with block as leases:
                 with _exposing(leases):
                     return await function(*args, **kwargs)
-        except AlreadyDoneError:
+        except AlreadyDoneError as e:
             if leases is not None:
                 raise
+            _log_skip(e)
         return None
 
     return call_async if inspect.iscoroutinefunction(function) else call
+
+
+def _log_skip(error: AlreadyDoneError) -> None:
+    operands = [error.lock, error.value]
+    if any(operand.startswith("-") for operand in operands):
+        operands.insert(0, "--")
+    warn_visibly(f"{error}; to repeat it, first run: lkactor once forget {shlex.join(operands)}")
 
 
 @contextmanager

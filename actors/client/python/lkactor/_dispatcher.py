@@ -111,8 +111,7 @@ class Call:
     """A request that is retried until it has a result, or its caller sets done.
 
     With poll, it is an Acquire that the server may park for that many seconds, and that is repeated
-    while it returns QUEUED. failed receives the error of each attempt that is retried. A write
-    is retried after an unknown outcome only if it is idempotent.
+    while it returns QUEUED. failed receives the error of each attempt that is retried.
     """
 
     def __init__(
@@ -121,15 +120,12 @@ class Call:
         body: Message,
         poll: float = 0,
         failed: Callable[[str], None] | None = None,
-        idempotent: bool = False,
     ) -> None:
         self.method = method
         self.data = encode(body)
         self.poll = poll
         self.failed = failed
         self.lane = Lane.POLLS if poll else LANES.get(method, Lane.REQUESTS)
-        if idempotent:
-            self.lane = Lane.REQUESTS
         self.created = now()
         self.deadline = math.inf
         self.done = False

@@ -93,7 +93,7 @@ class Lease:
         from an async with.
 
         Client.lock holds its lock until the block ends, so its lease raises RuntimeError. So does
-        the exclusive lease of a job with latest or once.
+        a lease with once.
         """
         if self._release is None:
             raise RuntimeError(

@@ -1,13 +1,16 @@
 """What a job asks for: locks, each with its own options."""
 
 import math
+import unicodedata
 from collections.abc import Iterable
-from dataclasses import KW_ONLY, dataclass
+from dataclasses import KW_ONLY, asdict, dataclass
 
 from ._wire import Message, duration
 
 MAX_COUNT = 2**32 - 1  # for limit and max_queue
 MAX_MIN_HOLD = 86400  # seconds
+MAX_VERSION = 2**63 - 1
+MAX_ONCE_BYTES = 64
 
 
 @dataclass(frozen=True)
@@ -20,6 +23,11 @@ class Lock:
         limit: Use the lock as a semaphore with this many slots. Implies shared (N11).
         min_hold: Keep an exclusive lock unavailable for this many seconds from the grant (N10).
         max_queue: Raise LockedError instead of waiting at a position above this. 0 is no limit.
+        latest: The version of the work, a positive integer such as a build number. The job replaces
+            waiting jobs with lower versions, and raises ReplacedError if a higher one is queued or
+            has been granted (N13). It needs an exclusive lock, and no timeout=0 or max_queue.
+        once: A value of 1 to 64 bytes, such as a date. The job raises AlreadyDoneError if one has
+            succeeded for this value (N14). It needs an exclusive lock.
     """
 
     name: str
@@ -28,6 +36,8 @@ class Lock:
     limit: int = 0
     min_hold: float = 0
     max_queue: int = 0
+    latest: int | None = None
+    once: str | None = None
 
     def __post_init__(self) -> None:
         if not isinstance(self.name, str):
@@ -40,11 +50,17 @@ class Lock:
         check_seconds(f"lock {self.name!r}: min_hold", self.min_hold, 0, MAX_MIN_HOLD)
         if self.limit:
             object.__setattr__(self, "shared", True)  # so that both spellings are equal
-        if self.shared and self.min_hold:
-            raise ValueError(f"lock {self.name!r}: min_hold requires an exclusive lock, without shared or limit")
+        if self.latest is not None:
+            check_latest(self.name, self.latest)
+        if self.once is not None:
+            check_once(self.name, self.once)
+        for option in "min_hold", "latest", "once":
+            if self.shared and getattr(self, option):
+                raise ValueError(f"lock {self.name!r}: {option} requires an exclusive lock, without shared or limit")
 
     def __repr__(self) -> str:
-        options = {"shared": self.shared, "limit": self.limit, "min_hold": self.min_hold, "max_queue": self.max_queue}
+        options = asdict(self)
+        del options["name"]
         if self.limit:
             del options["shared"]
         arguments = [repr(self.name)] + [f"{key}={value!r}" for key, value in options.items() if value]
@@ -52,12 +68,36 @@ class Lock:
 
     def _message(self) -> Message:
         """Return the fields of an AcquireRequest that hold this lock's options."""
-        return {
+        message: Message = {
             "mode": "MODE_SHARED" if self.shared else "MODE_EXCLUSIVE",
             "limit": self.limit,
             "minHold": duration(self.min_hold),
             "maxQueue": self.max_queue,
         }
+        if self.latest:
+            message["latest"] = str(self.latest)  # a proxy could round a JSON number
+        if self.once:
+            message["once"] = self.once
+        return message
+
+
+def check_latest(lock: str, version: object) -> None:
+    if isinstance(version, bool) or not isinstance(version, int) or not 1 <= version <= MAX_VERSION:
+        raise ValueError(
+            f"lock {lock!r}: latest must be an integer between 1 and 2**63 - 1, not {version!r}; "
+            "pass the version of the work, such as latest=42 for build 42"
+        )
+
+
+def check_once(lock: str, value: object) -> None:
+    if not isinstance(value, str):
+        raise TypeError(f"lock {lock!r}: the value of once must be a string, such as '2026-12-28', not {value!r}")
+    is_text = not any(unicodedata.category(char) in ("Cc", "Cs") for char in value)
+    if not is_text or not 1 <= len(value.encode()) <= MAX_ONCE_BYTES:
+        raise ValueError(
+            f"lock {lock!r}: the value of once must be 1 to {MAX_ONCE_BYTES} bytes of UTF-8 without control "
+            f"characters, such as '2026-12-28', not {value!r}"
+        )
 
 
 def check_seconds(option: str, value: object, least: float = 0, most: float = math.inf) -> None:

@@ -18,7 +18,8 @@ START_TIMEOUT = 1.0  # how long a writer may take to start before another is tri
 EXIT_TIMEOUT = 1.0  # how long the process waits at exit for a blocked handler, in seconds
 
 logger = logging.getLogger("lkactor")
-logger.addHandler(logging.NullHandler())
+_null_handler = logging.NullHandler()
+logger.addHandler(_null_handler)
 
 _gevent_loop: Any = None
 
@@ -80,3 +81,11 @@ atexit.register(lambda: _writer.get().flush())
 def log(level: int, message: str, *args: object, exception: BaseException | None = None) -> None:
     if level >= logger.getEffectiveLevel():  # unlike isEnabledFor, this takes no lock
         _writer.get().add(level, message % args, exception)
+
+
+def warn_visibly(message: str) -> None:
+    """Log a warning on the application's thread. If logging is not configured, use stderr."""
+    logger.warning("%s", message)
+    configured = logger.handlers != [_null_handler] or logging.root.handlers
+    if not configured and logging.lastResort and logger.isEnabledFor(logging.WARNING):
+        logging.lastResort.handle(logging.makeLogRecord({"msg": message, "levelno": logging.WARNING}))

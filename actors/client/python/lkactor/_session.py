@@ -26,10 +26,10 @@ from ._lock import Lock, check_seconds, in_name_order
 from ._log import log, logger
 from ._loop import check_can_call, in_background, start, wait_in_background
 from ._native import new_mutex
+from ._once import Record
 from ._state import lock_state
 from ._tasks import NOBODY, Caller, cancel_on_loss, current_caller
 from ._transport import Transport
-from ._turn import Turn, check_latest, check_locks, check_once_value
 from ._wire import QUEUED, Message, duration
 
 CLEANUP_TIMEOUT = 3.0  # how long the application waits for a release, or for a session to close
@@ -54,17 +54,18 @@ class Options:
     timeout: float | None
     owned: bool = True  # the locks belong to the calling thread or task
     releasable: bool = True  # the block may release a lease and go on
-    latest: bool = False
-    once: str | None = None
 
     def __post_init__(self) -> None:
         if self.timeout is not None:
             check_seconds("timeout", self.timeout)
-        if self.latest:
-            check_latest(self.locks, self.timeout)
-        if self.once is not None:
-            check_locks("once", self.locks)
-            check_once_value(self.once)
+        if any(lock.latest for lock in self.locks):
+            if self.timeout == 0:
+                raise ValueError("latest cannot be combined with timeout=0, because the newest job must wait its turn")
+            if any(lock.max_queue for lock in self.locks):
+                raise ValueError("latest cannot be combined with max_queue, which would refuse the newest job")
+        with_once = [lock.name for lock in self.locks if lock.once]
+        if len(with_once) > 1:
+            raise ValueError(f"the locks {with_once!r} have once, but a job has only one record; keep it on one lock")
 
 
 @dataclass(eq=False)
@@ -81,6 +82,7 @@ class _Request:
     done: bool = False  # the request must be canceled, or its lease released
     cleaning: bool = False  # the background thread is canceling or releasing it
     poll: Call | None = None  # the latest
+    record: Record | None = None  # with once, after the work has succeeded
 
     def clean_up_call(self) -> Call:
         """Return the call that ends the request (steps 7 and 9)."""
@@ -130,16 +132,13 @@ _starting: set[_Request] = set()
 class Session:
     """An owner of leases, created by Client.session. Those who share it acquire in turn."""
 
-    def __init__(
-        self, transport: Transport, ttl: float, connect_timeout: float, owner: Caller, turn: Turn | None
-    ) -> None:
+    def __init__(self, transport: Transport, ttl: float, connect_timeout: float, owner: Caller) -> None:
         self.id = ""
         self._name = ""
         self._transport = transport
         self._ttl = ttl
         self._connect_timeout = connect_timeout
         self._owner = owner
-        self._turn = turn  # set if the session belongs to one job with latest or once
         self._pid = os.getpid()
         self._keepalives = KeepAliveRecord(ttl, now(), transport.problem)
         self._opened = Flag()
@@ -172,12 +171,14 @@ class Session:
         limit: int = 0,
         min_hold: float = 0,
         max_queue: int = 0,
+        latest: int | None = None,
+        once: str | None = None,
     ) -> Block[Lease]:
         """Like Client.lock, but in this session. A nested call can raise DeadlockError.
 
-        The block can release its lease early with Lease.release, and go on.
+        Without once, the block can release its lease early with Lease.release, and go on.
         """
-        lock = Lock(name, shared=shared, limit=limit, min_hold=min_hold, max_queue=max_queue)
+        lock = Lock(name, shared=shared, limit=limit, min_hold=min_hold, max_queue=max_queue, latest=latest, once=once)
         options = Options([lock], timeout)
         return Block(lambda wait: only_lease(self._hold(wait, options)))
 
@@ -211,26 +212,19 @@ class Session:
         deadline = math.inf if options.timeout is None else now() + options.timeout
         caller = current_caller(wait)
         report = _WaitReport()
-        turn = self._turn
-        if turn:
-            await turn.learn_rank(partial(self._send, wait), self.id)
         while True:
-            if turn:
-                await self._stand_by(wait, turn, deadline)
             requests = tuple(_Request(lock.name, lock.shared, self.id, caller) for lock in options.locks)
             try:
                 try:
                     leases = []
                     for request, lock in zip(requests, options.locks):
-                        lease = await self._acquire(wait, request, lock._message(), deadline, report)
-                        if turn and lock.name == turn.lock:
-                            lease._release = turn.refuse_release
+                        lease = await self._acquire(wait, request, lock, deadline, report)
+                        if lock.once:
+                            lease._release = partial(_refuse_release, lock.name)
                         elif options.releasable:
                             lease._release = partial(self._release, wait, request, lease)
                         leases.append(lease)
                         report.granted(lease)
-                    if turn and not await turn.may_start(partial(self._send, wait), leases):
-                        continue  # to the end of the queue, behind the newer job
                     with self._mutex:  # a close either sees this block or has stopped its leases
                         for lease in leases:
                             lease.check()
@@ -246,16 +240,17 @@ class Session:
                 _starting.difference_update(requests)
                 if options.owned:  # Client.acquire has no block that could stop
                     self._blocks.add(requests)
-                watch = cancel_on_loss(leases) if wait is wait_in_asyncio else nullcontext()
-                async with self._recording(wait, turn) if turn else nullcontext():
-                    with watch:
-                        yield {lease.lock: lease for lease in leases}
-                    self._blocks.discard(requests)
-                    if not self._has_threads():
-                        return
-                    held = unreleased(leases)
-                    for lease in held:
-                        lease.check()
+                with cancel_on_loss(leases) if wait is wait_in_asyncio else nullcontext():
+                    yield {lease.lock: lease for lease in leases}
+                self._blocks.discard(requests)
+                if not self._has_threads():
+                    return
+                held = unreleased(leases)
+                for lease in held:
+                    lease.check()
+                for request, lock, lease in zip(requests, options.locks, leases):
+                    if lock.once:
+                        await self._mark_done(wait, request, Record(lease, lock.once))
                 if not self._blocks:  # otherwise an enclosing block may still be aborted
                     with self._mutex:
                         self._aborts = 0
@@ -270,42 +265,12 @@ class Session:
                 self._finish(requests)
                 await self._wait_for_clean_up(wait, requests)
 
-    async def _stand_by(self, wait: Waiter, turn: Turn, deadline: float) -> None:
-        """Wait until a job that has given way may queue again."""
-
-        async def send(call: Call) -> Message:
-            result = await self._call(wait, call, deadline)
-            return result.response
-
-        for pause in turn.stand_by_pauses():
-            await self._wait(wait, lambda: False, min(deadline, now() + pause))
-            self._check()
-            if now() >= deadline:
-                raise errors.LockedError(f"lock {turn.lock!r}: timed out while a newer job was waiting", turn.lock)
-            with suppress(errors.UnavailableError):
-                if await turn.is_newest(send):
-                    return
-
-    @scope
-    async def _recording(self, wait: Waiter, turn: Turn) -> AsyncIterator[None]:
-        """Record the start of the enclosed work, and its success. Its own exception comes first."""
-        turn.work_started()
-        try:
-            yield
-        except BaseException:
-            if self._may_wait(wait):
-                await turn.wait_for_records(wait)
-                failure = turn.failure()
-                if failure:
-                    log(logging.WARNING, "%s", failure)
-            raise
-        if self._has_threads():
-            turn.work_succeeded()
+    async def _mark_done(self, wait: Waiter, request: _Request, record: Record) -> None:
+        request.record = record
+        start(record.send, self._transport)
         if self._may_wait(wait):
-            await turn.wait_for_records(wait)
-            failure = turn.failure()
-            if failure:
-                raise failure
+            await record.join(wait)
+            record.check()
 
     def _release(self, wait: Waiter, request: _Request, lease: Lease) -> None:
         """Release one lease of a running block. wait is the block's waiter."""
@@ -351,7 +316,7 @@ class Session:
             return not any(request.started for request in self._requests)
 
     async def _acquire(
-        self, wait: Waiter, request: _Request, options: Message, deadline: float, report: _WaitReport
+        self, wait: Waiter, request: _Request, lock: Lock, deadline: float, report: _WaitReport
     ) -> Lease:
         self._check()
         # However short the timeout is, allow enough time to learn whether the lock is free.
@@ -366,13 +331,15 @@ class Session:
         if waited:
             report.reason_changed()
 
-        body = options | {"sessionId": self.id, "seq": request.seq, "lock": request.lock, "noWait": now() >= deadline}
+        # A request with a version must be willing to queue (N13). If it is late, _poll gives up.
+        no_wait = now() >= deadline and not lock.latest
+        body = lock._message() | {"sessionId": self.id, "seq": request.seq, "lock": lock.name, "noWait": no_wait}
         while True:
             result = await self._call(wait, _acquire_call(body, 0), respond_by)
             status = result.response["status"]
             if status == "ACQUIRE_STATUS_LOCKED":
                 error = _locked_error(request.lock, result.response)
-                if not body["noWait"]:
+                if not no_wait:
                     error.args = (f"{error}, and its queue has reached max_queue={body['maxQueue']}",)
                 nesting = await self._find_nesting(wait, request, result.response, respond_by)
                 if nesting:
@@ -385,7 +352,7 @@ class Session:
                     raise errors.AlreadyHeldError(nesting)
                 result = await self._poll(wait, request, body, result.response, deadline, report)
                 respond_by = max(respond_by, now() + self._connect_timeout)
-            lease = self._accept(request, result)
+            lease = self._accept(request, lock, result)
             if lease:
                 return lease
 
@@ -407,7 +374,7 @@ class Session:
             queued = request.poll.queued or queued
         raise _locked_error(request.lock, queued)
 
-    def _accept(self, request: _Request, result: Result) -> Lease | None:
+    def _accept(self, request: _Request, lock: Lock, result: Result) -> Lease | None:
         """Apply a final status. Return None if it is a grant that is too old to use (step 4)."""
         with self._mutex:
             self._check()
@@ -416,7 +383,7 @@ class Session:
             if result.response["status"] == "ACQUIRE_STATUS_ALREADY_HELD":
                 raise self._already_held(request)
             if result.response["status"] != "ACQUIRE_STATUS_GRANTED":
-                error = _acquire_error(request.lock, result.response)
+                error = _acquire_error(lock, result.response)
                 if isinstance(error, errors.DeadlockError):
                     _stop_leases(self._requests, Loss(Cause.DEADLOCK, str(error), error))  # step 8
                     self._count_abort(error)
@@ -659,8 +626,8 @@ class Session:
         """Release a request's lease or cancel it, until that succeeds or the session ends."""
         if request.lease:
             request.lease._stop(RELEASED)
-        if self._turn:  # the application may have been interrupted while it waited for them
-            await self._turn.wait_for_records(wait_in_background)
+        if request.record:  # the application may have been interrupted while it waited for it
+            await request.record.join(wait_in_background)
         logged = False
         while not self._ended:
             call = request.clean_up_call()
@@ -720,9 +687,10 @@ class Session:
             if leases and all(lease._lost_to(Cause.EXPIRED) for lease in leases):
                 body["expired"] = True  # N7
             unused = [request for request in self._requests if not request.started]
+            records = [request.record for request in self._requests if request.record]
         _starting.difference_update(unused)
-        if self._turn:
-            await self._turn.wait_for_records(wait_in_background)
+        for record in records:
+            await record.join(wait_in_background)
 
         # The application waits less long, but a lock should not stay held because of a failover.
         deadline = now() + max(CLEANUP_TIMEOUT, min(self._ttl, self._connect_timeout))
@@ -752,11 +720,6 @@ class Session:
         except errors.SessionEndedError:
             self._end(Loss(Cause.SESSION_ENDED, "the session has ended"))
             raise
-
-    async def _send(self, wait: Waiter, call: Call) -> Message:
-        """Return the response to a call, which has connect_timeout to reach the service."""
-        result = await self._call(wait, call, now() + self._connect_timeout)
-        return result.response
 
     async def _wait(self, wait: Waiter, condition: Callable[[], bool], deadline: float) -> bool:
         """Wait until the session ends or condition holds under the mutex. False means timeout."""
@@ -801,6 +764,10 @@ async def only_lease(hold: AbstractAsyncContextManager[dict[str, Lease]]) -> Asy
     async with hold as leases:
         (lease,) = leases.values()
         yield lease
+
+
+def _refuse_release(lock: str) -> NoReturn:
+    raise RuntimeError(f"lock {lock!r} is held until its block ends, because once records the success under it")
 
 
 def _acquire_call(body: Message, poll: float) -> Call:
@@ -855,13 +822,34 @@ def _wait_edge(edge: Message) -> errors.WaitEdge:
     return errors.WaitEdge(waiter, edge["lock"], blocker, edge.get("stuckHolders", 0))
 
 
-def _acquire_error(lock: str, response: Message) -> errors.Error:
+def _replaced_error(lock: Lock, response: Message) -> errors.ReplacedError:
+    version = lock.latest or 0
+    latest = int(response.get("latest", 0))
+    recorded = int(response.get("recordedLatest", 0))
+    successor = f"version {latest}"
+    if latest <= version:
+        successor = "a higher version, which is no longer queued or recorded; run the job again"
+    text = f"version {version} was replaced by {successor}"
+    if version < recorded:
+        text += (
+            f"; the lock has recorded version {recorded}, and if that is wrong, "
+            'see "lkactor latest show" and "lkactor latest reset"'
+        )
+    return errors.ReplacedError(text, lock.name, version, latest, recorded)
+
+
+def _acquire_error(lock: Lock, response: Message) -> errors.Error:
     match response["status"].removeprefix("ACQUIRE_STATUS_"):
         case "DEADLOCK":
             cycle = tuple(_wait_edge(edge) for edge in response.get("cycle", []))
             # If one acquire has many victims, the later ones get no cycle (A3).
             detail = "; ".join(map(str, cycle)) or "this session is one of many victims"
             return errors.DeadlockError(f"deadlock: {detail}", cycle)
+        case "REPLACED":
+            return _replaced_error(lock, response)
+        case "DONE":
+            text = f"lock {lock.name!r}: skipped, already done for {lock.once!r}"
+            return errors.AlreadyDoneError(text, lock.name, lock.once or "")
         case "ENDED":
-            return errors.LeaseLostError(f"lock {lock!r}: the lease ended before the grant arrived")
-    return errors.Error(f"lock {lock!r}: an operator canceled the request")
+            return errors.LeaseLostError(f"lock {lock.name!r}: the lease ended before the grant arrived")
+    return errors.Error(f"lock {lock.name!r}: an operator canceled the request")

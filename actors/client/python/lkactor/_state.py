@@ -39,16 +39,16 @@ def lock_state(name: str, message: Message) -> LockState:
         name=name,
         holders=tuple(_holder(h["session"], h["lease"]["token"]) for h in message.get("holders", [])),
         holder_count=message.get("holderCount", 0),
-        waiters=tuple(session_info(w["session"]) for w in message.get("waiters", [])),
+        waiters=tuple(_session_info(w["session"]) for w in message.get("waiters", [])),
         waiter_count=message.get("waiterCount", 0),
         min_hold=_holder(hold["session"], hold["token"]) if hold else None,
     )
 
 
-def session_info(message: Message) -> SessionInfo:
+def _session_info(message: Message) -> SessionInfo:
     return SessionInfo(message.get("name", ""), message.get("metadata", {}), message.get("user", ""))
 
 
 def _holder(session: Message, token: str) -> Holder:
-    info = session_info(session)
+    info = _session_info(session)
     return Holder(info.name, int(token), info.metadata, info.user)

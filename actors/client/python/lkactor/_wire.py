@@ -46,6 +46,8 @@ SHAPES = {
     "Acquire": {
         "status": "ACQUIRE_STATUS_.+",
         "lease?": LEASE,
+        "latest?": INTEGER,
+        "recordedLatest?": INTEGER,
         **HOLDERS,
         "cycle?": [{"waiter": SESSION, "lock": str, "blocker": SESSION}],
     },

@@ -70,12 +70,19 @@ class LockedError(Error):
 
 
 class ReplacedError(Error):
-    """A job with latest did not run, because the newer job in by has started its work."""
+    """A job with latest did not run, because a higher version was queued or recorded (N13).
 
-    def __init__(self, message: str, lock: str = "", by: SessionInfo = SessionInfo("", {})) -> None:
+    version is the job's own, and recorded is the lock's recorded version, or 0. latest is the
+    highest that is queued or recorded. If it is not above version, the newer job has left the queue
+    without running, so run this one again.
+    """
+
+    def __init__(self, message: str, lock: str = "", version: int = 0, latest: int = 0, recorded: int = 0) -> None:
         super().__init__(message)
         self.lock = lock
-        self.by = by
+        self.version = version
+        self.latest = latest
+        self.recorded = recorded
 
 
 class AlreadyDoneError(Error):
@@ -88,10 +95,7 @@ class AlreadyDoneError(Error):
 
 
 class NotRecordedError(Error):
-    """The work succeeded, but the service may not know.
-
-    With once, the work may be repeated. With latest, an older job may still run after it.
-    """
+    """The work of a job with once succeeded, but the service may not know, so it may run again."""
 
 
 class AlreadyHeldError(Error):

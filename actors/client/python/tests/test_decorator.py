@@ -9,7 +9,7 @@ import subprocess
 import sys
 
 import pytest
-from harness import EXAMPLES, ROOT
+from harness import EXAMPLES, ROOT, Job
 
 import lkactor
 from lkactor import Lock
@@ -47,7 +47,7 @@ def test_async_calls_exclude_each_other_and_see_their_own_leases(lkactor_server)
 
 
 @pytest.mark.parametrize("is_async", [False, True])
-def test_once_is_computed_for_each_call_and_skips_only_its_own_job(lkactor_server, is_async):
+def test_once_is_computed_for_each_call_and_skips_only_its_own_job(lkactor_server, caplog, is_async):
     def work(day):
         with client.lock("inner", once="v") if day and day.startswith("nested") else client.session():
             return day
@@ -60,6 +60,45 @@ def test_once_is_computed_for_each_call_and_skips_only_its_own_job(lkactor_serve
     assert list(map(job, ["mon", "nested 1", "mon"])) == ["mon", "nested 1", None]
     pytest.raises(lkactor.AlreadyDoneError, job, "nested 2").match("inner")
     pytest.raises(TypeError, job, None).match("must be a string")
+    assert [text for text in caplog.messages if "skipped" in text] == [
+        "lock 'a': skipped, already done for 'mon'; to repeat it, first run: lkactor once forget a mon"
+    ]
+
+
+@pytest.mark.parametrize(
+    "setup, count",
+    [
+        ("", 1),
+        ("logging.basicConfig()", 1),
+        ("logging.getLogger('lkactor').addHandler(logging.StreamHandler())", 1),
+        ("logging.getLogger('lkactor').setLevel(logging.ERROR)", 0),
+    ],
+)
+def test_skip_is_visible_by_default_and_its_advice_works(lkactor_server, setup, count):
+    code = f"""
+        import logging, lkactor
+        {setup}
+        job = lkactor.Client().with_lock("a", once=lambda: "-it's 100%")(int)
+        assert [job(), job()] == [0, None]
+    """
+    with Job(code) as job:
+        lines = job.finish().splitlines()
+    assert (job.returncode, len(lines)) == (0, count)
+    for line in lines:
+        subprocess.run(line.split("first run: ")[1], shell=True, check=True)
+        assert not client.read("a", "lkactor.once")
+
+
+def test_latest_is_computed_for_each_call_and_applies_to_the_first_lock(lkactor_server):
+    @client.with_lock("b", "a", latest=lambda build: build, once=lambda build: str(build))
+    def deploy(build):
+        return build
+
+    assert [deploy(1), deploy(build=3)] == [1, 3]
+    pytest.raises(lkactor.ReplacedError, deploy, 2)
+    pytest.raises(ValueError, deploy, None).match("latest must be an integer")
+    pytest.raises(lkactor.ReplacedError, client.with_lock("b", latest=2)(int))
+    assert client.read("a", "lkactor.latest") is None
 
 
 def test_mistakes_are_refused(lkactor_server):
@@ -73,7 +112,12 @@ def test_mistakes_are_refused(lkactor_server):
         pass
 
     pytest.raises(TypeError, client.with_lock, "a", once="2026-12-28").match("the same for every call")
-    pytest.raises(ValueError, client.with_lock, "a", "b", once=str).match("exactly one exclusive lock")
+    pytest.raises(ValueError, client.with_lock, Lock("a", limit=1), "b", once=str).match("an exclusive lock first")
+    for lock in Lock("b", once="v"), Lock("b", latest=1):
+        pytest.raises(ValueError, client.with_lock, "a", lock).match("to with_lock itself")
+    for version in True, False, 0:
+        pytest.raises(ValueError, client.with_lock, "a", latest=version).match("such as latest=42")
+    pytest.raises(ValueError, client.with_lock, "a", latest=int, timeout=0).match("timeout=0")
     pytest.raises(TypeError, client.with_lock, generator).match("name of a lock")
     decorate = client.with_lock("a", once=lambda: "v")
     for function in generator, async_generator:

@@ -12,7 +12,7 @@ def plain(day: str) -> int:
     return 1
 
 
-@client.with_lock("a", latest=True)
+@client.with_lock("a", latest=lambda day: int(day))
 async def in_asyncio(day: str) -> int:
     return 1
 
