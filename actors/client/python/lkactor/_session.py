@@ -230,9 +230,12 @@ class Session:
                             lease.check()
                         _started.update(requests)
                 except (errors.DeadlockError, errors.LeaseLostError) as e:
-                    if now() < deadline and self._may_start_over(requests, e):
+                    if not self._may_start_over(requests, e):
+                        raise
+                    if now() < deadline:
                         continue
-                    raise
+                    text = f"lock {lock.name!r}: timed out before the work could start ({e})"
+                    raise errors.LockedError(text, lock.name) from e
                 for request in requests:
                     request.started = True
                     if not options.owned:

@@ -183,7 +183,8 @@ def test_write_avoids_frozen_member(ports, server, client, in_order):
 def test_starting_over_respects_timeout(proxy, proxied):
     proxy.faults["Acquire"] = lambda forward: (200, None, {"status": "ACQUIRE_STATUS_ENDED"})
     attempt = background(token, proxied, "a", timeout=0.1)
-    assert isinstance(attempt.exception(TIMEOUT), lkactor.LeaseLostError)
+    error = attempt.exception(TIMEOUT)
+    assert (type(error), type(error.__cause__)) == (lkactor.LockedError, lkactor.LeaseLostError)
 
 
 def test_revoked_grant_does_not_start_over(server, proxy, proxied):

@@ -579,13 +579,16 @@ def test_call_starts_over_if_an_earlier_lease_expires_during_the_wait(sim, clien
     assert enter(client.lock_all(["a", "b"]))["a"].token == 3
 
 
-@pytest.mark.parametrize(
-    "outcome, timeout, error",
-    [("CANCELED", None, lkactor.Error), ("DEADLOCK", 0, lkactor.DeadlockError), ("ENDED", 0, lkactor.LeaseLostError)],
-)
-def test_call_does_not_start_over(sim, client, outcome, timeout, error):
+def test_canceled_call_does_not_start_over(sim, client):
+    sim.script["Acquire"] = [status("CANCELED")]
+    assert pytest.raises(lkactor.Error, enter, client.lock("a")).type is lkactor.Error
+
+
+@pytest.mark.parametrize("outcome, cause", [("DEADLOCK", lkactor.DeadlockError), ("ENDED", lkactor.LeaseLostError)])
+def test_call_does_not_start_over_after_its_timeout(sim, client, outcome, cause):
     sim.script["Acquire"] = [status(outcome)]
-    assert pytest.raises(error, enter, client.lock("a", timeout=timeout)).type is error
+    error = pytest.raises(lkactor.LockedError, enter, client.lock("a", timeout=0)).value
+    assert (error.lock, type(error.__cause__)) == ("a", cause)
 
 
 def test_victim_starts_over_although_a_keepalive_has_reported_the_revocation_first(sim):
