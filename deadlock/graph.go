@@ -186,7 +186,8 @@ func (g *Graph) findVictims(req *FindVictims) ([]*lease.ClientInfo, error) {
 		return nil, err
 	}
 	if r.holds == 0 {
-		return nil, nil // r holds nothing, and where edges to waiters count, it is last in its queue
+		// No edge leads to r. Edges to waiters count only in a plain log, where r is last in its queue.
+		return nil, nil
 	}
 	g.searchFrom(r, r.waitsFor)
 	if !r.reachesRequester() {

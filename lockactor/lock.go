@@ -18,7 +18,7 @@ type Lock struct {
 	counter lease.Token // the last token issued (Q2)
 
 	holders   list                                   // in token order
-	queue     list                                   // oldest first
+	queue     list                                   // next in line first
 	byClient  slicemap.Map[*lease.ClientInfo, *node] // the nodes of both lists
 	spare     *node                                  // an unused node that saves an allocation, or nil
 	deadlines deadlineHeap                           // the holders, ordered by deadline

@@ -153,7 +153,7 @@ type Describe struct {
 // A Description is the response to [Describe].
 type Description struct {
 	Holders []lease.Entry // in token order
-	Waiters []lease.Entry // oldest first
+	Waiters []lease.Entry // in queue order
 	MinHold *lease.Entry  // the ended lease that blocks the lock until its Deadline, or nil (N10)
 
 	QueuedVersion int64 // of all queued requests that have one, or 0 (N13)

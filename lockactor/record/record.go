@@ -19,7 +19,7 @@ const (
 	OnceKey   = "lkactor.once"   // one value per line, oldest first
 )
 
-// Together, these limits keep the list of values below the 64 KiB that a key can hold.
+// Together, these limits keep a list of valid values below the 64 KiB that a key can hold.
 const (
 	maxValueBytes = 64
 	maxValues     = 1000

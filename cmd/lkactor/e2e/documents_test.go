@@ -199,7 +199,7 @@ func TestGuides(t *testing.T) {
 		{name: "shell", exclude: `\./(train|migrate)|pause\.env`, blocks: 4, withOutput: 1},
 		// TestDocumentPictures draws the timeline.
 		{name: "replay", exclude: "--format svg", blocks: 1, withOutput: 1},
-		// TestReplacedJobsEndLikeConflicts does not depend on pauses, as the block with --latest does.
+		// The first block with --latest depends on pauses. TestGuideRollsBack runs the others.
 		{name: "skipping", exclude: "--latest", blocks: 4, withOutput: 2},
 		{name: "users", blocks: 3},
 		{name: "monitoring", blocks: 3},

@@ -47,6 +47,28 @@ func TestReplacedJobsEndAtOnceAndNeverInSilence(t *testing.T) {
 	sh.run("lkactor run --lock a --wait 0s -- true", 0, "")
 }
 
+func TestResetKeepsAVersionThatWasGrantedWhileItWaited(t *testing.T) {
+	sh, _ := newServer(t)
+	running := sh.holder("--lock a --latest 1")
+	sh.waiter("older", "--lock a --latest 2")
+	reset := sh.start("lkactor latest reset a")
+	reset.await("waiting")
+	newest := sh.waiter("newest", "--lock a --latest 9")
+	running.finish(0, "")
+	newest.finish(0, "")
+	reset.exits(1, "granted version 9 while this command waited")
+	sh.run("lkactor latest show a", 0, "^9\n$")
+}
+
+func TestGuideRollsBack(t *testing.T) {
+	sh, _ := newServer(t)
+	sh.run("lkactor run --lock deploy/prod --latest 4 -- true", 0, "")
+	blocks := parseBlocks(readDocument(t, "docs/guides/skipping.md"))
+	blocks = blocks[blockWith(t, blocks, "latest show"):]
+	wantBlocks(t, blocks, 2, 2)
+	runBlocks(sh, blocks)
+}
+
 func TestNewestJobNeverSucceedsByWaitingTooLong(t *testing.T) {
 	sh, _ := newServer(t)
 	sh.holder("--lock a")

@@ -225,8 +225,11 @@ func TestRecordsUseTheQuotaOfTheChargedUser(t *testing.T) {
 	h.fleet.Queue("L", 1)
 	h.markDone("ann", "x")
 
-	// This leader has had no call from ann, so it assumes that she has bob's quota.
+	// This leader has had no call from ann, so it does not know her quota yet.
 	const markDone = "mark_done{lock:'L' token:1 once:'y'}"
+	h.wantNext(h.add("bob", markDone))
+
+	h.wantNext(h.add("ann", "open_session{}"))
 	h.add("bob", markDone)
 	h.wantNext()
 	h.wantLimits("stored_bytes")

@@ -120,7 +120,8 @@ func (q *Queue) reserveRecords(r *reservation, user *account, lock string, lates
 	payer := cmp.Or(r.stores[lock], q.accounts[name])
 	if payer == nil {
 		// A quota arrives with its user's calls, and this leader has had none from the payer.
-		payer = &account{name: name, quota: user.quota}
+		// A guess could refuse jobs after every restart, and a lock's records have a bounded size.
+		return nil
 	}
 	err := q.reserveUsage(r, payer, machine.Usage{StoredBytes: growth})
 	if err != nil && payer != user {

@@ -21,8 +21,16 @@ type edit struct {
 	message string
 }
 
-// An editor decides on an edit, given the current record and the arguments after the lock.
-type editor func(lock, record string, args []string) (edit, error)
+// An editRequest is what an editor decides on.
+type editRequest struct {
+	lock    string
+	args    []string // those after the lock
+	initial string   // the record before the command waited for the lock
+	current string   // the record under the lock
+}
+
+// An editor decides on an edit.
+type editor func(editRequest) (edit, error)
 
 // editCommand makes cmd edit the record with the given key, under the lock that its first argument
 // names. Like run, it waits for the lock without a limit.
@@ -38,6 +46,14 @@ func editCommand(cmd *cobra.Command, key string, fn editor) *cobra.Command {
 		defer c.Close()
 
 		lock := args[0]
+		readCtx, cancel := context.WithTimeout(cmd.Context(), conn.Timeout)
+		defer cancel()
+		initial, _, err := c.Read(readCtx, lock, key)
+		if err != nil {
+			return cli.ServiceError(err)
+		}
+		req := editRequest{lock: lock, args: args[1:], initial: initial}
+
 		notify := func(_ string, resp *client.AcquireResponse) {
 			line := fmt.Sprintf("lkactor: waiting for %q at position %d", lock, resp.Position)
 			if len(resp.Holders) > 0 {
@@ -47,7 +63,7 @@ func editCommand(cmd *cobra.Command, key string, fn editor) *cobra.Command {
 		}
 		var e edit
 		err = c.WithLock(cmd.Context(), lock, func(ctx context.Context, l *client.Lease) (err error) {
-			e, err = editRecord(ctx, c, l, key, fn, args[1:])
+			e, err = editRecord(ctx, c, l, key, fn, req)
 			return err
 		}, client.OnQueued(notify))
 		switch {
@@ -64,7 +80,7 @@ func editCommand(cmd *cobra.Command, key string, fn editor) *cobra.Command {
 }
 
 func editRecord(
-	ctx context.Context, c *client.Client, l *client.Lease, key string, fn editor, args []string,
+	ctx context.Context, c *client.Client, l *client.Lease, key string, fn editor, req editRequest,
 ) (edit, error) {
 	// Fence before the read. Otherwise a stalled job could record a value that the edit then erases.
 	if err := c.Delete(ctx, l.Lock(), unusedKey, l.Token()); err != nil {
@@ -74,7 +90,8 @@ func editRecord(
 	if err != nil {
 		return edit{}, err
 	}
-	e, err := fn(l.Lock(), current, args)
+	req.current = current
+	e, err := fn(req)
 	if err != nil {
 		return edit{}, err
 	}

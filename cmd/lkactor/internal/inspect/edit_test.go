@@ -20,9 +20,9 @@ func TestEditFencesStalledJobBeforeItReads(t *testing.T) {
 	defer func() { _ = engine.Stop(context.Background()) }()
 	c := engine.Client()
 	err = c.WithLock(t.Context(), "a", func(ctx context.Context, l *client.Lease) error {
-		_, err := editRecord(ctx, c, l, record.OnceKey, func(string, string, []string) (edit, error) {
+		_, err := editRecord(ctx, c, l, record.OnceKey, func(editRequest) (edit, error) {
 			return edit{}, c.Write(ctx, "a", record.OnceKey, "late", l.Token()-1)
-		}, nil)
+		}, editRequest{})
 		return err
 	})
 	if !errors.Is(err, client.ErrStaleToken) {

@@ -59,12 +59,18 @@ func newLatestReset() *cobra.Command {
 		Use:   "reset LOCK",
 		Short: "Let the next job run, whatever its version",
 		Long: `Remove the recorded version of a lock, so that the next job runs whatever its
-version. This takes the lock, so it waits for the jobs that are ahead of it.`,
+version. This takes the lock, so it waits for the jobs that are ahead of it. It
+fails if one of them records another version.`,
 		Example: "  lkactor latest reset deploy/prod",
 		Args:    cli.ExactArgs(1, "one lock"),
 	}
-	return editCommand(cmd, record.LatestKey, func(lock, text string, _ []string) (edit, error) {
-		version := record.ParseVersion(text)
+	return editCommand(cmd, record.LatestKey, func(req editRequest) (edit, error) {
+		lock := req.lock
+		version := record.ParseVersion(req.current)
+		if version != 0 && req.current != req.initial {
+			return edit{}, fmt.Errorf("%q has granted version %d while this command waited, so nothing was removed; "+
+				"if that version is wrong too, run the command again", lock, version)
+		}
 		message := fmt.Sprintf("Removed version %d from %s.", version, escape.Terminal(lock))
 		if version == 0 {
 			message = fmt.Sprintf("No version was recorded for %s.", escape.Terminal(lock))

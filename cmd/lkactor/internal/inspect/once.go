@@ -72,15 +72,16 @@ runs. This takes the lock, so it waits for a running job or an acquire.`,
 			return nil
 		},
 	}
-	return editCommand(cmd, record.OnceKey, func(lock, list string, values []string) (edit, error) {
-		recorded := record.ParseValues(list)
+	return editCommand(cmd, record.OnceKey, func(req editRequest) (edit, error) {
+		values := slices.Compact(slices.Sorted(slices.Values(req.args)))
+		recorded := record.ParseValues(req.current)
 		for _, value := range values {
 			if !slices.Contains(recorded, value) {
-				return edit{}, fmt.Errorf("%q is not recorded for %q, so nothing was removed", value, lock)
+				return edit{}, fmt.Errorf("%q is not recorded for %q, so nothing was removed", value, req.lock)
 			}
 		}
 		kept := slices.DeleteFunc(recorded, func(value string) bool { return slices.Contains(values, value) })
-		return removal(lock, values, kept), nil
+		return removal(req.lock, values, kept), nil
 	})
 }
 
@@ -94,8 +95,8 @@ so it waits for a running job or an acquire.`,
 		Example: "  lkactor once clear reports/daily",
 		Args:    cli.ExactArgs(1, "one lock"),
 	}
-	return editCommand(cmd, record.OnceKey, func(lock, list string, _ []string) (edit, error) {
-		return removal(lock, record.ParseValues(list), nil), nil
+	return editCommand(cmd, record.OnceKey, func(req editRequest) (edit, error) {
+		return removal(req.lock, record.ParseValues(req.current), nil), nil
 	})
 }
 

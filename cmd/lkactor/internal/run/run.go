@@ -105,7 +105,7 @@ wait or a higher version replaces the job, and 79 if a lease was lost; see
 	f.DurationVar(&r.ttl, "ttl", 15*time.Second, "how long the locks stay held if this\nmachine dies")
 	f.StringVar(&r.name, "name", "", "session `NAME` (default: the command)")
 	f.IntVar(&r.conflictCode, "conflict-exit-code", cli.ExitLocked,
-		"exit with `N` instead of 75; with 0, print\nnothing, but see --latest above")
+		"exit with `N` instead of 75; with 0, print\nnothing unless the job has --latest")
 	f.SetInterspersed(false) // leave flags after the job's command to that command
 	return cmd
 }
@@ -154,7 +154,7 @@ func (r *runFlags) runJob(
 	}
 	held, err := r.acquire(ctx, c, r.ttl, stderr)
 	if isSkip(err) {
-		if r.verbose {
+		if r.verbose || r.skip.latest != 0 { // no version is dropped in silence
 			cli.PrintLine(stderr, fmt.Sprintf("lkactor: %q: skipped, already done for %q; "+
 				"to repeat it, see 'lkactor once forget'", r.skip.lock, r.skip.once))
 		}
