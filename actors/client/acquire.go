@@ -19,8 +19,8 @@ const maxPoll = 20 * time.Second
 // in the order of their arrival. Concurrent calls on one session take turns.
 //
 // ctx limits only the wait. Once ctx is done, Acquire returns and withdraws the request in the
-// background. The error matches ctx.Err(), and also [ErrLocked] if the service had reported the
-// request as queued.
+// background. The error matches ctx.Err(), and after a deadline also [ErrLocked] if the service had
+// reported the request as queued.
 //
 // Acquire returns [ErrAlreadyHeld] instead of waiting for a session that encloses the call. That is
 // the session of a lease or group from whose context ctx is derived, as inside [Client.WithLock],
@@ -33,37 +33,27 @@ const maxPoll = 20 * time.Second
 // [ErrReplaced], [ErrSessionNotFound], and [ErrLeaseLost] if the lease was lost before the grant
 // arrived.
 func (s *Session) Acquire(ctx context.Context, lock string, opts ...Option) (*Lease, error) {
-	o := &acquireOptions{req: pb.AcquireRequest{SessionId: s.id, Lock: lock}}
-	for _, opt := range opts {
-		opt(o)
+	c := Lock(lock, opts...)
+	if err := c.checkWithoutWork(); err != nil {
+		return nil, err
 	}
-	if err := o.check(); err != nil {
-		return nil, invalidClaim(lock, err)
-	}
-	if o.hasOnce && !o.recordsOnce {
-		return nil, invalidClaim(lock, errNeedsWork)
-	}
-	if o.onLongWait == nil && s.client.log.Enabled(ctx, slog.LevelInfo) {
-		o.onLongWait = s.logLongWait
-	}
+	return s.acquire(ctx, c)
+}
+
+func (s *Session) acquire(ctx context.Context, c Claim) (*Lease, error) {
 	if err := s.takeTurn(ctx); err != nil {
-		return nil, &AcquireError{Lock: lock, Err: err}
+		return nil, &AcquireError{Lock: c.lock, Err: err}
 	}
 	defer func() { <-s.turn }()
 	defer s.recordWait(time.Now()) // only during the turn, so that concurrent calls count once
 
-	o.req.Seq = s.nextSeq()
-	l, last, err := s.awaitGrant(ctx, o)
+	wait := &waitReporter{session: s, claim: c, logs: s.client.log.Enabled(ctx, slog.LevelInfo), start: time.Now()}
+	l, last, err := s.awaitGrant(ctx, c, wait)
+	wait.ended(l, last)
 	if err != nil {
-		return nil, &AcquireError{Lock: lock, Response: last, Err: err}
+		return nil, &AcquireError{Lock: c.lock, Response: last, Err: err}
 	}
 	return l, nil
-}
-
-func (s *Session) holdsNothing() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return len(s.leases) == 0
 }
 
 // heldMode returns the mode of the session's lease on lock, or zero if it knows of none.
@@ -109,8 +99,10 @@ func (s *Session) takeTurn(ctx context.Context) error {
 
 // awaitGrant polls until the request has a final status (steps 3 and 4). If it stops polling before
 // that, it cancels the request (step 9). It also returns the last response, if any.
-func (s *Session) awaitGrant(ctx context.Context, o *acquireOptions) (l *Lease, last *pb.AcquireResponse, err error) {
-	req := &o.req
+func (s *Session) awaitGrant(
+	ctx context.Context, c Claim, wait *waitReporter,
+) (l *Lease, last *pb.AcquireResponse, err error) {
+	req := c.request(s.id, s.nextSeq())
 	final := false
 	defer func() {
 		if !final {
@@ -119,21 +111,20 @@ func (s *Session) awaitGrant(ctx context.Context, o *acquireOptions) (l *Lease, 
 	}()
 
 	enclosing := s.enclosingSessions(ctx)
-	needsHolders := o.onQueued != nil || len(enclosing) > 0
+	needsHolders := c.onWait != nil || len(enclosing) > 0
 	timeout := s.firstPollTimeout(ctx, needsHolders)
-	wait := waitReporter{lock: req.Lock, report: o.onLongWait, start: time.Now()}
+	lateGrants := 0
 	for {
 		r, err := s.sendPoll(ctx, req, wait.limit(timeout))
 		if err != nil {
 			wasQueued := last.GetStatus() == pb.AcquireStatus_ACQUIRE_STATUS_QUEUED
 			if ctx.Err() != nil && wasQueued {
-				err = fmt.Errorf("%w: %w", err, ErrLocked)
+				err = lockedIfTimeout(err)
 			}
 			return nil, last, err
 		}
 		timeout = s.pollTimeout()
 
-		previousPosition := last.GetPosition()
 		last = r.GetAcquire()
 		switch last.GetStatus() {
 		case pb.AcquireStatus_ACQUIRE_STATUS_QUEUED:
@@ -141,9 +132,6 @@ func (s *Session) awaitGrant(ctx context.Context, o *acquireOptions) (l *Lease, 
 				return nil, last, err
 			}
 			enclosing = nil // one check is enough
-			if o.onQueued != nil && last.Position != previousPosition {
-				o.onQueued(req.Lock, last)
-			}
 			wait.queued(last)
 		case pb.AcquireStatus_ACQUIRE_STATUS_LOCKED:
 			final = true
@@ -158,10 +146,13 @@ func (s *Session) awaitGrant(ctx context.Context, o *acquireOptions) (l *Lease, 
 			}
 			if l != nil {
 				final = true
-				wait.granted(last)
 				return l, last, nil
 			}
 			// The response is too old to prove that the lease is still held, so poll again.
+			lateGrants++
+			if lateGrants == maxSlowAttempts {
+				return nil, last, fmt.Errorf("%w: its TTL keeps passing before the response arrives", ErrLeaseLost)
+			}
 		case pb.AcquireStatus_ACQUIRE_STATUS_ENDED:
 			// final is still false, so the deferred function cancels the request. That clears the
 			// minimum hold of this lease, which was never used (N10).

@@ -2,10 +2,15 @@ package client
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/leasekeeper/lkactor/lockactor/record"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -13,53 +18,70 @@ import (
 // jobs may share it.
 type Claim struct {
 	lock string
-	opts []Option
+	acquireOptions
 }
 
-// Lock returns a claim on the named lock, for [Client.WithLocks] and [Group.AcquireAll]. The
-// options apply to this lock only. Without any, the claim is exclusive.
+// Lock returns a claim on the named lock, for the Locks of a [Job]. The options apply to this lock
+// only. Without any, the claim is exclusive.
 func Lock(name string, opts ...Option) Claim {
-	return Claim{lock: name, opts: slices.Clone(opts)}
-}
-
-func (c Claim) options() *acquireOptions {
-	o := new(acquireOptions)
-	for _, opt := range c.opts {
-		opt(o)
+	c := Claim{lock: name}
+	for _, opt := range opts {
+		if opt != nil {
+			opt(&c.acquireOptions)
+		}
 	}
-	return o
+	return c
 }
 
-// describe returns the request of c as text, such as "shared with TTL(1m0s)". Two claims on a lock
+// request returns the acquire request for c.
+func (c Claim) request(sessionID string, seq uint64) *pb.AcquireRequest {
+	req := &pb.AcquireRequest{
+		SessionId: sessionID,
+		Seq:       seq,
+		Lock:      c.lock,
+		NoWait:    c.noWait,
+		MaxQueue:  c.maxQueue,
+		Limit:     c.limit,
+		Ttl:       optionalDuration(c.expireAfter),
+		MinHold:   optionalDuration(c.minHold),
+		Latest:    c.latest,
+		Once:      c.once,
+	}
+	if c.shared {
+		req.Mode = pb.Mode_MODE_SHARED
+	}
+	return req
+}
+
+func optionalDuration(d time.Duration) *durationpb.Duration {
+	if d == 0 {
+		return nil
+	}
+	return durationpb.New(d)
+}
+
+// mayRefuse reports whether the service may answer the request with LOCKED.
+func (c Claim) mayRefuse() bool { return c.noWait || c.maxQueue > 0 }
+
+// describe returns the request of c as text, such as "shared with NoWait()". Two claims on a lock
 // make the same request if their descriptions are equal.
 func (c Claim) describe() string {
-	o := c.options()
-	req := &o.req
 	var options []string
-	if req.Limit > 0 {
-		options = append(options, fmt.Sprintf("Limit(%d)", req.Limit))
+	add := func(given bool, format string, args ...any) {
+		if given {
+			options = append(options, fmt.Sprintf(format, args...))
+		}
 	}
-	if req.NoWait {
-		options = append(options, "NoWait()")
-	}
-	if req.MaxQueue > 0 {
-		options = append(options, fmt.Sprintf("MaxQueue(%d)", req.MaxQueue))
-	}
-	if ttl := req.Ttl.AsDuration(); ttl != 0 {
-		options = append(options, fmt.Sprintf("TTL(%v)", ttl))
-	}
-	if hold := req.MinHold.AsDuration(); hold != 0 {
-		options = append(options, fmt.Sprintf("MinHold(%v)", hold))
-	}
-	if o.hasLatest {
-		options = append(options, fmt.Sprintf("Latest(%d)", req.Latest))
-	}
-	if o.hasOnce {
-		options = append(options, fmt.Sprintf("Once(%q)", req.Once))
-	}
+	add(c.limit > 0, "Limit(%d)", c.limit)
+	add(c.noWait, "NoWait()")
+	add(c.maxQueue > 0, "MaxQueue(%d)", c.maxQueue)
+	add(c.expireAfter != 0, "ExpireAfter(%v)", c.expireAfter)
+	add(c.minHold != 0, "MinHold(%v)", c.minHold)
+	add(c.hasLatest, "Latest(%d)", c.latest)
+	add(c.hasOnce, "Once(%q)", c.once)
 
 	mode := "exclusive"
-	if req.Mode == pb.Mode_MODE_SHARED {
+	if c.shared {
 		mode = "shared"
 	}
 	if len(options) == 0 {
@@ -68,22 +90,62 @@ func (c Claim) describe() string {
 	return mode + " with " + strings.Join(options, ", ")
 }
 
-// inNameOrder returns a sorted copy of claims that has only the first claim on each lock. It
-// returns an error if two claims on a lock differ, or if the options of a claim are invalid.
-func inNameOrder(claims []Claim) ([]Claim, error) {
-	for _, c := range claims {
-		if err := c.options().check(); err != nil {
-			return nil, invalidClaim(c.lock, err)
-		}
+var errRefusesNewest = errors.New("option Latest cannot be combined with NoWait or MaxQueue, " +
+	"which would refuse the newest job")
+
+// invalid returns the error for a claim that the client refuses.
+func (c Claim) invalid(format string, args ...any) error {
+	return &AcquireError{Lock: c.lock, Err: fmt.Errorf("%w: %s", ErrInvalidArgument, fmt.Sprintf(format, args...))}
+}
+
+// check returns an error if the options of c are invalid or contradict each other.
+func (c Claim) check() error {
+	switch {
+	case c.shared && c.minHold != 0:
+		return c.invalid("option MinHold requires an exclusive lock, but this claim is shared")
+	case c.shared && (c.hasLatest || c.hasOnce):
+		return c.invalid("options Latest and Once require an exclusive lock, but this claim is shared")
+	case c.hasLatest && c.latest <= 0:
+		return c.invalid("the version of Latest must be positive, such as a build number, got %d", c.latest)
+	case c.hasLatest && c.mayRefuse():
+		return c.invalid("%v", errRefusesNewest)
+	case !c.hasOnce:
+		return nil
 	}
+	if err := record.CheckValue(c.once); err != nil {
+		return c.invalid("the value of Once %v", err)
+	}
+	return nil
+}
+
+// checkWithoutWork is like check, for a claim that is not among the Locks of a job.
+func (c Claim) checkWithoutWork() error {
+	if c.hasOnce {
+		return c.invalid("option Once must know when the work ends, so it applies only to WithLock and the Locks of a job")
+	}
+	return c.check()
+}
+
+// inNameOrder returns a sorted copy of a job's claims that has only the first claim on each lock. It
+// returns an error if a claim is invalid or contradicts another.
+func inNameOrder(claims []Claim) ([]Claim, error) {
 	claims = slices.Clone(claims)
 	slices.SortStableFunc(claims, func(a, b Claim) int { return cmp.Compare(a.lock, b.lock) })
-	for i := 1; i < len(claims); i++ {
-		a, b := claims[i-1], claims[i]
-		if a.lock == b.lock && a.describe() != b.describe() {
-			err := fmt.Errorf("%w: the lock is named twice, as %s and as %s; keep one of them",
-				ErrInvalidArgument, a.describe(), b.describe())
-			return nil, &AcquireError{Lock: a.lock, Err: err}
+	mayRefuse := slices.ContainsFunc(claims, Claim.mayRefuse)
+	firstOnce := slices.IndexFunc(claims, func(c Claim) bool { return c.hasOnce })
+	for i, c := range claims {
+		if err := c.check(); err != nil {
+			return nil, err
+		}
+		repeated := i > 0 && claims[i-1].lock == c.lock
+		switch {
+		case repeated && claims[i-1].describe() != c.describe():
+			return nil, c.invalid("the lock is named twice, as %s and as %s; keep one of them",
+				claims[i-1].describe(), c.describe())
+		case c.hasLatest && mayRefuse:
+			return nil, c.invalid("%v", errRefusesNewest)
+		case c.hasOnce && claims[firstOnce].lock != c.lock:
+			return nil, c.invalid("only one lock of a job can have Once, but %q has it too", claims[firstOnce].lock)
 		}
 	}
 	return slices.CompactFunc(claims, func(a, b Claim) bool { return a.lock == b.lock }), nil

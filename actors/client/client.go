@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -75,7 +76,7 @@ func newClient(t Transport) *Client {
 }
 
 // Close closes the client's sessions, as by [Session.Close], and then its connections. It first
-// cancels the running functions of WithLock and Transact, and waits for them. Pending and later
+// cancels the work of the running jobs, and waits for it. Pending and later
 // calls fail with [ErrClosed], except that another Close returns the same result.
 func (c *Client) Close() error { return c.closeOnce.do(c.close) }
 
@@ -137,6 +138,23 @@ func (c *Client) Read(ctx context.Context, lock, key string) (value string, ok b
 	resp, err := c.do(ctx, "read from", lock, &pb.Request{Op: &pb.Request_Read{Read: req}})
 	value = resp.GetRead().GetValue()
 	return value, value != "", err
+}
+
+// recordTimeout limits the attempts of MarkDone.
+const recordTimeout = 30 * time.Second
+
+// MarkDone records that the work under a lock has succeeded for a value of [Once]. [Client.Run] does
+// that itself, unless the lease was lost. MarkDone is fenced like [Client.Write], but is retried for
+// up to 30 s. Every error matches [ErrNotRecorded].
+func (c *Client) MarkDone(ctx context.Context, lock, value string, token Token) error {
+	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
+	defer cancel()
+	req := &pb.MarkDoneRequest{Lock: lock, Once: value, Token: int64(token)}
+	_, err := c.do(ctx, "mark done", lock, &pb.Request{Op: &pb.Request_MarkDone{MarkDone: req}})
+	if err != nil {
+		return notRecorded(value, err)
+	}
+	return nil
 }
 
 // Revoke prevents a lease from being extended, so that its holder stops before the next one starts.

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// stopTimeout is how long Close waits for the session's functions to return.
+	// stopTimeout is how long Close waits for the work of a job to return.
 	stopTimeout = 5 * time.Second
 	// Close then waits for the service for one TTL, clamped to this range.
 	minCloseTimeout = time.Second
@@ -27,9 +27,9 @@ func (s *Session) closeTimeout() time.Duration {
 // Close cancels the contexts of the session's leases and then ends the session, which passes its
 // locks on. Finish all work under them first.
 //
-// If a function of [Session.Transact] or [Client.WithLock] is still running, Close cancels it and
-// waits up to 5 s for it to return, while the keepalives continue. Close never passes a lock on
-// before that, so such a function must not call Close.
+// If the session belongs to a job whose work is still running, Close cancels the work and waits up to
+// 5 s for it to return, while the keepalives continue. Close never passes a lock on before that, so
+// the work itself must not call Close.
 //
 // Close returns [ErrLeaseLost] if it discovers that a lease which seemed intact was revoked by
 // force. Unlike a release, it can tell, so close the session without releasing its last leases.
@@ -44,15 +44,41 @@ func (s *Session) Close() error {
 	})
 }
 
-// detach stops the keepalives and cancels the contexts of the session's leases, but leaves the
-// session open in the service.
-func (s *Session) detach() {
+// Detach stops the keepalives and cancels the contexts of the session's leases, but leaves the
+// session open in the service. That does not count as a loss. The locks stay held until the TTL has
+// passed, and any process of the same user can extend or close the session with [Client.Do]. Close
+// has no effect afterwards.
+func (s *Session) Detach() {
 	s.mu.Lock()
 	s.closing = true
+	for _, l := range s.leases {
+		l.checkExpiry()
+		l.stop(errDetached)
+	}
 	s.mu.Unlock()
 	wasOpen := s.end(ErrClosed)
 	if wasOpen {
 		s.unregister()
+	}
+}
+
+// enter makes Close cancel g, and wait for a call of leave.
+func (s *Session) enter(g *Group) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closing {
+		return ErrClosed
+	}
+	s.running = g
+	return nil
+}
+
+func (s *Session) leave() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.running = nil
+	if s.idle != nil {
+		close(s.idle)
 	}
 }
 
@@ -62,7 +88,7 @@ func (s *Session) close() error {
 		select {
 		case <-idle:
 		case <-time.After(stopTimeout):
-			s.detach()
+			s.Detach()
 			return fmt.Errorf("a function is still running %v after it was canceled; its locks pass on "+
 				"when the session expires, within %v", stopTimeout, s.ttl)
 		}
@@ -84,9 +110,9 @@ func (s *Session) close() error {
 	return err
 }
 
-// beginClose cancels the session's leases and functions. It returns the leases whose holder has not
-// been told of a revocation, and reports whether all leases had timed out (N7). If functions are
-// running, it also returns a channel that is closed once they have returned.
+// beginClose cancels the session's leases and its job. It returns the leases whose holder has not
+// been told of a revocation, and reports whether all leases had timed out (N7). If a job is
+// running, it also returns a channel that is closed once that job has left.
 func (s *Session) beginClose() (unverified []*Lease, expired bool, idle <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -115,12 +141,10 @@ func (s *Session) beginClose() (unverified []*Lease, expired bool, idle <-chan s
 		l.remove()
 	}
 
-	if len(s.running) == 0 {
+	if s.running == nil {
 		return unverified, expired, nil
 	}
-	for g := range s.running {
-		g.cancel(ErrClosed)
-	}
+	s.running.cancel(ErrClosed)
 	s.idle = make(chan struct{})
 	return unverified, expired, s.idle
 }

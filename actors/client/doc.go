@@ -8,9 +8,12 @@
 //		return export(ctx, l.Token())
 //	})
 //
-// Longer-lived jobs open a [Session], which sends keepalives in the background, and acquire a
-// [Lease] for each lock. A lease can be lost at any time, so do the work under [Lease.Context] and
-// pass [Lease.Token] to the store that holds the data.
+// WithLock is shorthand for [Client.Run], which takes a [Job] with several locks, a name and a limit
+// on the wait. Package job runs the same jobs as actors. Open a [Session] of your own only for a
+// lease that does not begin and end with a function.
+//
+// A lease can be lost at any time, so stop when the context is canceled, and pass [Lease.Token] to
+// the store that holds the data.
 //
 // Calls are retried until the service responds or their context is done. The exceptions are
 // [Client.Write] and [Client.Delete], which are not idempotent.

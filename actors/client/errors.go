@@ -15,8 +15,8 @@ import (
 // Test for these errors with [errors.Is]. If the service rejected a request, [errors.As] also finds
 // an [*Error] with the exact reason.
 var (
-	// ErrLocked means that a lock was unavailable, and NoWait, MaxQueue or the caller's context
-	// ended the wait. An [AcquireError] names the holders.
+	// ErrLocked means that a lock was unavailable, and NoWait, MaxQueue or a deadline ended the
+	// wait. An [AcquireError] names the holders.
 	ErrLocked = errors.New("locked")
 	// ErrAlreadyHeld means that the caller would wait for itself: the session holds the lock, or a
 	// session that encloses the call does. Locks are not reentrant, and a shared lease cannot be
@@ -63,6 +63,7 @@ var (
 var (
 	errDone           = errors.New("already done")
 	errRevokedByForce = fmt.Errorf("%w by force", ErrRevoked)
+	errDetached       = fmt.Errorf("session detached: %w", context.Canceled)
 	errReleased       = fmt.Errorf("lease released: %w", context.Canceled)
 )
 
@@ -110,9 +111,17 @@ type AcquireError struct {
 	Err      error
 }
 
-// invalidClaim returns the error for options of a lock that the client refuses.
-func invalidClaim(lock string, err error) error {
-	return &AcquireError{Lock: lock, Err: fmt.Errorf("%w: %w", ErrInvalidArgument, err)}
+// lockedIfTimeout returns the error of a wait for a busy lock that its context has ended. Only a
+// timeout matches ErrLocked, because an interrupted job must not pass for one that was turned away.
+func lockedIfTimeout(err error) error {
+	if errors.Is(err, context.DeadlineExceeded) {
+		return fmt.Errorf("%w: %w", err, ErrLocked)
+	}
+	return err
+}
+
+func notRecorded(value string, cause error) error {
+	return fmt.Errorf("the work succeeded, but %q %w, so it may be repeated: %w", value, ErrNotRecorded, cause)
 }
 
 // replacedError returns the error for a request with the given version whose status is REPLACED.

@@ -4,10 +4,11 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 )
 
-// A Group is the set of leases on which one piece of work depends. [Session.AcquireAll] and
-// [Session.Transact] create groups. A Group is safe for concurrent use.
+// A Group is the set of leases on which the work of a job depends; see [Client.Run]. A Group
+// is safe for concurrent use.
 //
 // [Lease.Release] takes one lease out of the group. The work goes on under the others, and may
 // acquire that lock again in any mode, once any minimum hold has ended (see [MinHold]). A lease
@@ -31,8 +32,11 @@ func (s *Session) newGroup(parent context.Context) *Group {
 	return &Group{session: s, ctx: ctx, cancel: cancel}
 }
 
-// Context returns a context that is canceled when any lease in the group is lost, with the same
-// cause, and when the whole group is released. Releasing one lease does not cancel it.
+// Session returns the job's session, for its ID and for [Session.Detach]. The work must not close it.
+func (g *Group) Session() *Session { return g.session }
+
+// Context returns the context of the work. It is canceled when any lease in the group is lost, with
+// the same cause, and when the job is canceled or ends. Releasing one lease does not cancel it.
 func (g *Group) Context() context.Context { return g.ctx }
 
 // Leases returns the group's leases in the order in which they were acquired.
@@ -56,10 +60,22 @@ func (g *Group) Lease(lock string) *Lease {
 
 // Acquire is like [Session.Acquire] and adds the lease to the group. It also stops waiting when the
 // group's context is canceled.
+//
+// Locks can be added in any order. After [ErrDeadlock], return the error, and [Client.Run] repeats
+// the work. Hundreds of such jobs that compete for the same locks abort each other again and again,
+// so run fewer at once, for example with a semaphore (see [Limit]) among the job's Locks.
 func (g *Group) Acquire(ctx context.Context, lock string, opts ...Option) (*Lease, error) {
+	c := Lock(lock, opts...)
+	if err := c.checkWithoutWork(); err != nil {
+		return nil, err
+	}
+	return g.acquire(ctx, c)
+}
+
+func (g *Group) acquire(ctx context.Context, c Claim) (*Lease, error) {
 	waitCtx, stop := withCancelOf(ctx, g.ctx)
 	defer stop()
-	l, err := g.session.Acquire(waitCtx, lock, opts...)
+	l, err := g.session.acquire(waitCtx, c)
 	if failure, ok := errors.AsType[*AcquireError](err); ok {
 		canceledByGroup := ctx.Err() == nil && errors.Is(err, context.Canceled)
 		if canceledByGroup {
@@ -70,36 +86,44 @@ func (g *Group) Acquire(ctx context.Context, lock string, opts ...Option) (*Leas
 		return nil, err
 	}
 	if err := g.add(l); err != nil {
-		_ = l.Abandon(ctx) // continues in the background if it fails
-		return nil, &AcquireError{Lock: lock, Err: err}
+		_ = l.release(ctx, true) // continues in the background if it fails
+		return nil, &AcquireError{Lock: c.lock, Err: err}
 	}
 	return l, nil
 }
 
-// AcquireAll acquires the claimed locks in name order, each with its own options, and adds the
-// leases to the group. It holds the first lock while it waits for the next. Identical claims count
-// once. If two claims on a lock differ, or a shared one has [MinHold], it acquires nothing and
-// returns [ErrInvalidArgument]. Other errors are as for [Group.Acquire].
-func (g *Group) AcquireAll(ctx context.Context, claims ...Claim) error {
-	claims, err := inNameOrder(claims)
-	if err != nil {
-		return err
-	}
+func (g *Group) acquireAll(ctx context.Context, claims []Claim) error {
 	for _, c := range claims {
-		if c.options().hasOnce {
-			return invalidClaim(c.lock, errNeedsWork)
-		}
-	}
-	return g.acquireInOrder(ctx, claims)
-}
-
-func (g *Group) acquireInOrder(ctx context.Context, claims []Claim) error {
-	for _, c := range claims {
-		if _, err := g.Acquire(ctx, c.lock, c.opts...); err != nil {
+		if _, err := g.acquire(ctx, c); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// awaitMargin waits until every lease has at least half the session's TTL left. A delayed grant may
+// have so little that the work would be stopped right after its start.
+func (g *Group) awaitMargin(ctx context.Context) error {
+	defer g.session.recordWait(time.Now())
+	for _, l := range g.Leases() {
+		// A keepalive cannot move a lease's own deadline.
+		for !l.ownTTL && g.ctx.Err() == nil {
+			extended := l.nextExtensionIfBelow(g.session.ttl / 2)
+			if extended == nil {
+				break
+			}
+			select {
+			case <-extended:
+			case <-g.ctx.Done():
+			case <-ctx.Done():
+				return contextError(ctx)
+			}
+		}
+	}
+	if lost := g.loss(); lost != nil || g.ctx.Err() == nil {
+		return lost
+	}
+	return contextError(g.ctx)
 }
 
 func (g *Group) setSingle() {
@@ -123,29 +147,10 @@ func (g *Group) add(l *Lease) error {
 	return nil
 }
 
-// Release cancels the group's context, releases every lease as by [Lease.Release], and joins the
-// errors. The group cannot acquire locks afterwards.
-func (g *Group) Release(ctx context.Context) error { return g.release(ctx, false) }
-
-// Abandon is like Release, but leaves no minimum hold (see [MinHold]). Use it if the work never
-// started.
-func (g *Group) Abandon(ctx context.Context) error { return g.release(ctx, true) }
-
-// abandonInBackground is like Abandon, but does not wait. The session finishes the releases before
-// its next acquire, or when it closes.
-func (g *Group) abandonInBackground() {
-	ctx, cancel := context.WithCancel(context.Background())
-	cancel()
-	_ = g.Abandon(ctx)
-}
-
-func (g *Group) release(ctx context.Context, skipMinHold bool) error {
-	for _, l := range g.Leases() {
-		if err := l.checkNotPinned(); err != nil {
-			return err
-		}
-	}
-
+// Abandon is for work that cannot start after all. It cancels the group's context, and releases
+// every lease without leaving a minimum hold (see [MinHold]) or recording the value of [Once]. It
+// joins the errors, which are as for [Lease.Release].
+func (g *Group) Abandon(ctx context.Context) error {
 	// Stop all leases before releasing any. Otherwise a slow release could let another lease
 	// expire, and that lease would be reported as lost.
 	_ = g.stop() // each release reports its own loss
@@ -154,9 +159,17 @@ func (g *Group) release(ctx context.Context, skipMinHold bool) error {
 	// the later ones free.
 	var errs []error
 	for _, l := range slices.Backward(g.Leases()) {
-		errs = append(errs, l.release(ctx, skipMinHold))
+		errs = append(errs, l.release(ctx, true))
 	}
 	return errors.Join(errs...)
+}
+
+// abandonInBackground is like Abandon, but does not wait. The session finishes the releases before
+// its next acquire, or when it closes.
+func (g *Group) abandonInBackground() {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	_ = g.Abandon(ctx)
 }
 
 // stop cancels the contexts of the group and its leases, and returns the losses so far.
@@ -207,40 +220,6 @@ func (g *Group) clearMinHolds() {
 	for _, l := range g.minHolds {
 		req := l.queueRelease(true)
 		s.cleanUpInBackground(req)
-	}
-}
-
-// finish releases the group, waiting a bounded time. It returns an error only if a lease was lost.
-func (g *Group) finish(ctx context.Context, skipMinHold bool) error {
-	ctx, cancel := context.WithTimeout(ctx, g.session.closeTimeout())
-	defer cancel()
-	if err := g.release(ctx, skipMinHold); errors.Is(err, ErrLeaseLost) {
-		return err
-	}
-	return nil
-}
-
-// AcquireAll returns a new group with a lease for each claim, as by [Group.AcquireAll]. It proceeds
-// in name order and holds the first lock while it waits for the next, so sessions that use only
-// AcquireAll cannot deadlock. If it fails, it releases the leases acquired so far without leaving a
-// minimum hold.
-//
-// Sessions that use another order can still make this one a deadlock victim. If it held no lease
-// before the call, AcquireAll starts over, until ctx is done.
-func (s *Session) AcquireAll(ctx context.Context, claims ...Claim) (*Group, error) {
-	heldNothing := s.holdsNothing()
-	for attempt := 1; ; attempt++ {
-		g := s.newGroup(s.leaseParent(ctx))
-		err := g.AcquireAll(ctx, claims...)
-		if err == nil {
-			return g, nil
-		}
-		_ = g.finish(ctx, true) // a loss does not matter, because no work has started
-		startOver := heldNothing && errors.Is(err, ErrDeadlock) && ctx.Err() == nil
-		if !startOver {
-			return nil, err
-		}
-		s.logAbort(attempt, err)
 	}
 }
 

@@ -10,13 +10,4 @@ func init() {
 	hooks.SafeTTL = (*Client).safeTTL
 	hooks.DialAnyMember = dialAnyMember
 	hooks.ClusterStatus = clusterStatus
-	hooks.Detach = (*Session).detach
-	hooks.TotalWait = (*Session).totalWait
-	hooks.JobLogger = jobLogger
-	hooks.RecordsOnce = Option(recordsOnce)
-	hooks.MarkDone = (*Lease).markDone
-	hooks.NewPlan = func(c *Client, claims []Claim) (any, error) { return newPlan(c, claims) }
-	hooks.NextExtension = (*Lease).nextExtension
-	hooks.Expire = (*Lease).expireNow
-	hooks.OnLongWait = onLongWait
 }

@@ -24,8 +24,9 @@ const (
 // did not extend a lease in time.
 type keepAliveState struct {
 	timer     *time.Timer
-	due       time.Time // when the timer should fire, or zero while a keepalive is in progress
-	succeeded time.Time // when the last successful keepalive, or OpenSession, was sent
+	due       time.Time     // when the timer should fire, or zero while a keepalive is in progress
+	succeeded time.Time     // when the last successful keepalive, or OpenSession, was sent
+	latency   time.Duration // until its response
 
 	// These describe the time since then.
 	call *call         // in progress, or nil
@@ -61,6 +62,13 @@ func (s *Session) warnIfTooFar() {
 	}
 	s.client.log.Warn("the TTL is too short for the latency of the lock service, so a failover can stop this job",
 		"session", s.name, "ttl", s.ttl, "latency", latency, "safe_ttl", safe)
+}
+
+// latency returns how long the last successful keepalive, or OpenSession, took.
+func (s *Session) latency() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.keepAlive.latency
 }
 
 // untilKeepAlive returns the delay until the next keepalive, given when the last one was sent. For
@@ -171,6 +179,7 @@ func (s *Session) keepAliveSucceeded(sent time.Time) {
 		s.client.log.Warn("keepalives have resumed after a gap", "session", s.name, "gap", k.previousGap)
 	}
 	k.succeeded = sent
+	k.latency = time.Since(sent)
 	k.call = nil
 	k.late = 0
 	k.err = nil

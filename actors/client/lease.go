@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"slices"
 	"strconv"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -30,12 +29,12 @@ type Lease struct {
 	session *Session
 	seq     uint64
 	granted *pb.Lease
-	ownTTL  bool // it was acquired with TTL
-	minHold bool // it was acquired with MinHold
+	ownTTL  bool   // it was acquired with ExpireAfter
+	minHold bool   // it was acquired with MinHold
+	once    string // the value of Once, if any
 	margin  time.Duration
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
-	pinned  atomic.Bool // a job with Once has yet to record its value under it
 
 	// The remaining fields are guarded by session.mu.
 	deadline time.Time
@@ -70,6 +69,7 @@ func (s *Session) addLease(
 		granted:  granted,
 		ownTTL:   req.Ttl.AsDuration() > 0,
 		minHold:  req.MinHold.AsDuration() > 0,
+		once:     req.Once,
 		margin:   min(duration/20, maxMargin),
 		deadline: localDeadline(granted, sent),
 	}
@@ -129,18 +129,22 @@ func (l *Lease) Deadline() time.Time {
 	return l.deadline
 }
 
-// nextExtension returns a channel that is closed when the deadline next moves.
-func (l *Lease) nextExtension() <-chan struct{} {
+// nextExtensionIfBelow returns a channel that is closed when the deadline next moves, or nil if the
+// lease has at least d left.
+func (l *Lease) nextExtensionIfBelow(d time.Duration) <-chan struct{} {
 	l.session.mu.Lock()
 	defer l.session.mu.Unlock()
+	if time.Until(l.deadline) >= d {
+		return nil
+	}
 	if l.extended == nil {
 		l.extended = make(chan struct{})
 	}
 	return l.extended
 }
 
-// Renew extends a lease that was acquired with [TTL], so that it expires ttl from now. ttl must be
-// between 1 ms and 24 h. Renew never shortens a lease, and has no effect on a lease without a TTL.
+// Renew extends a lease that was acquired with [ExpireAfter], so that it expires ttl from now. ttl
+// must be between 1 ms and 24 h. Renew never shortens a lease, and has no effect on other leases.
 // It does not wait for a pending Acquire. If the lease is lost first, Renew returns [ErrLeaseLost].
 func (l *Lease) Renew(ctx context.Context, ttl time.Duration) error {
 	s := l.session
@@ -202,16 +206,20 @@ func (s *Session) learnRevocationCause(ctx context.Context) {
 //
 // A lease with [Once] is held until its work ends. Until then, Release and Abandon
 // return [ErrInvalidArgument] and have no effect.
-func (l *Lease) Release(ctx context.Context) error { return l.release(ctx, false) }
+func (l *Lease) Release(ctx context.Context) error { return l.releaseEarly(ctx, false) }
 
 // Abandon is like Release, but leaves no minimum hold (see [MinHold]). Use it if the work never
 // started.
-func (l *Lease) Abandon(ctx context.Context) error { return l.release(ctx, true) }
+func (l *Lease) Abandon(ctx context.Context) error { return l.releaseEarly(ctx, true) }
+
+func (l *Lease) releaseEarly(ctx context.Context, skipMinHold bool) error {
+	if l.once != "" && l.ctx.Err() == nil {
+		return fmt.Errorf("release %q: %w: a lock with Once is held until the work ends", l.Lock(), ErrInvalidArgument)
+	}
+	return l.release(ctx, skipMinHold)
+}
 
 func (l *Lease) release(ctx context.Context, skipMinHold bool) error {
-	if err := l.checkNotPinned(); err != nil {
-		return err
-	}
 	s := l.session
 	s.mu.Lock()
 	l.checkExpiry()
@@ -246,16 +254,11 @@ func (l *Lease) release(ctx context.Context, skipMinHold bool) error {
 	return lost
 }
 
-func (l *Lease) checkNotPinned() error {
-	if l.pinned.Load() {
-		return fmt.Errorf("release %q: %w: a lock with Once is held until the work ends",
-			l.Lock(), ErrInvalidArgument)
-	}
-	return nil
-}
-
-// expireNow implements unsupported.Expire.
-func (l *Lease) expireNow() {
+// Expire treats the lease as if its time were up, unless it is already lost or released. It is for a
+// caller that needs longer to stop its work than [Lease.Context] allows, and so watches
+// [Lease.Deadline] itself. The context's cause then says why the lease was not extended, and the
+// service records an expiry. The lock stays held until its release or its deadline.
+func (l *Lease) Expire() {
 	l.session.mu.Lock()
 	defer l.session.mu.Unlock()
 	l.expire()
@@ -318,7 +321,7 @@ func (l *Lease) expire() {
 	sessionDeadline := s.keepAlive.succeeded.Add(s.ttl)
 	sessionHasTime := sessionDeadline.Sub(l.deadline) > s.ttl/stallFraction
 	if l.ownTTL && sessionHasTime {
-		cause = "its own TTL passed without a successful Renew"
+		cause = "the time of ExpireAfter passed without a successful Renew"
 	}
 	l.timedOut = true
 	l.lose(errors.New("expired: " + cause))

@@ -1,91 +1,84 @@
 package client
 
 import (
-	"errors"
-	"fmt"
-	"log/slog"
 	"maps"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
 	"time"
 
-	"google.golang.org/protobuf/types/known/durationpb"
-
-	"github.com/leasekeeper/lkactor/lockactor/record"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// A SessionOption configures [Client.NewSession].
+// A SessionOption configures [Client.NewSession]. A nil one has no effect.
 type SessionOption func(*sessionOptions)
 
 type sessionOptions struct {
-	req    pb.OpenSessionRequest
-	jobLog *slog.Logger
+	ttl      time.Duration
+	metadata map[string]string
 }
 
 // SessionTTL sets how long the session and its leases outlive the last keepalive, from 100 ms to
 // 24 h. Zero selects the default of 15 s.
 func SessionTTL(ttl time.Duration) SessionOption {
-	return func(o *sessionOptions) { o.req.Ttl = durationpb.New(ttl) }
+	return func(o *sessionOptions) { o.ttl = ttl }
 }
 
-// Metadata sets labels that appear in lists and events: at most 32 entries and 4,096 bytes.
+// Metadata adds labels that appear in lists and events. Every session has the labels "host" and
+// "pid", which metadata can replace, or remove with an empty value. The limits are 32 labels and
+// 4,096 bytes in total.
 func Metadata(metadata map[string]string) SessionOption {
-	return func(o *sessionOptions) { o.req.Metadata = maps.Clone(metadata) }
+	return func(o *sessionOptions) { o.metadata = metadata }
 }
 
-// jobLogger sends the warnings that no error reports to log, instead of the client's logger. One
-// example is a session that is a deadlock victim many times in a row.
-func jobLogger(log *slog.Logger) SessionOption {
-	return func(o *sessionOptions) { o.jobLog = log }
+// processMetadata returns the labels that identify this process. The caller must not modify them.
+var processMetadata = sync.OnceValue(func() map[string]string {
+	metadata := map[string]string{pb.MetadataPID: strconv.Itoa(os.Getpid())}
+	if host, err := os.Hostname(); err == nil {
+		metadata[pb.MetadataHost] = strings.ToValidUTF8(host, "?")
+	}
+	return metadata
+})
+
+// request returns the request that opens a session with these options.
+func (o *sessionOptions) request(name string) *pb.OpenSessionRequest {
+	req := &pb.OpenSessionRequest{Name: name, Ttl: optionalDuration(o.ttl), Metadata: processMetadata()}
+	if len(o.metadata) == 0 {
+		return req
+	}
+	req.Metadata = maps.Clone(req.Metadata)
+	maps.Copy(req.Metadata, o.metadata)
+	for key := range processMetadata() {
+		if req.Metadata[key] == "" {
+			delete(req.Metadata, key)
+		}
+	}
+	return req
 }
 
-// An Option says how to acquire a lock. An option with a zero number or duration has no effect.
+// An Option says how to acquire a lock. A nil Option has no effect, and neither does a zero limit or
+// duration.
 type Option func(*acquireOptions)
 
 type acquireOptions struct {
-	req        pb.AcquireRequest
-	onQueued   func(string, *AcquireResponse)
-	onLongWait func(string, time.Duration, *AcquireResponse)
-	// On the wire, a zero version or value means that the option is not given.
+	shared      bool
+	noWait      bool
+	limit       uint32
+	maxQueue    uint32
+	expireAfter time.Duration
+	minHold     time.Duration
+	latest      int64
+	once        string
+	// The service would take a zero version or value for "not given", so the client must refuse it.
 	hasLatest, hasOnce bool
-	recordsOnce        bool // the caller records the value after the work
+
+	onWait func(string, time.Duration, *AcquireResponse)
 }
-
-// check returns an error if the options are invalid or contradict each other.
-func (o *acquireOptions) check() error {
-	shared := o.req.Mode == pb.Mode_MODE_SHARED
-	switch {
-	case shared && o.req.MinHold.AsDuration() != 0:
-		return errors.New("option MinHold requires an exclusive lock, but this claim is shared")
-	case shared && (o.hasLatest || o.hasOnce):
-		return errors.New("options Latest and Once require an exclusive lock, but this claim is shared")
-	case o.hasLatest && o.req.Latest <= 0:
-		return fmt.Errorf("the version of Latest must be positive, such as a build number, got %d", o.req.Latest)
-	case o.hasLatest && o.mayRefuse():
-		return errRefusesNewest
-	case !o.hasOnce:
-		return nil
-	}
-	if err := record.CheckValue(o.req.Once); err != nil {
-		return fmt.Errorf("the value of Once %w", err)
-	}
-	return nil
-}
-
-// mayRefuse reports whether the service may answer the request with LOCKED.
-func (o *acquireOptions) mayRefuse() bool { return o.req.NoWait || o.req.MaxQueue > 0 }
-
-func recordsOnce(o *acquireOptions) { o.recordsOnce = true }
-
-var (
-	errNeedsWork = errors.New("option Once must know when the work ends, so it applies only to WithLock, " +
-		"WithLocks and the Locks of a job.Task")
-	errRefusesNewest = errors.New("option Latest cannot be combined with NoWait or MaxQueue, " +
-		"which would refuse the newest job")
-)
 
 // Shared requests a lease that can coexist with other shared leases. The default is exclusive.
 func Shared() Option {
-	return func(o *acquireOptions) { o.req.Mode = pb.Mode_MODE_SHARED }
+	return func(o *acquireOptions) { o.shared = true }
 }
 
 // Limit uses the lock as a semaphore: the lease is shared and is granted once the lock has fewer
@@ -93,32 +86,33 @@ func Shared() Option {
 func Limit(n uint32) Option {
 	return func(o *acquireOptions) {
 		if n > 0 {
-			o.req.Mode = pb.Mode_MODE_SHARED
-			o.req.Limit = n
+			o.shared = true
+			o.limit = n
 		}
 	}
 }
 
-// NoWait makes Acquire return [ErrLocked] instead of waiting.
+// NoWait fails with [ErrLocked] instead of waiting.
 func NoWait() Option {
-	return func(o *acquireOptions) { o.req.NoWait = true }
+	return func(o *acquireOptions) { o.noWait = true }
 }
 
-// MaxQueue makes Acquire return [ErrLocked] instead of waiting at a position above n.
+// MaxQueue fails with [ErrLocked] instead of waiting at a position above n.
 func MaxQueue(n uint32) Option {
-	return func(o *acquireOptions) { o.req.MaxQueue = n }
+	return func(o *acquireOptions) { o.maxQueue = n }
 }
 
-// TTL sets a deadline for the lease, from 1 ms to 24 h after the grant, that only [Lease.Renew]
-// extends. By default a lease lasts as long as its session.
-func TTL(ttl time.Duration) Option {
-	return func(o *acquireOptions) { o.req.Ttl = durationpb.New(ttl) }
+// ExpireAfter ends the lease d after its grant, even if the job is healthy, unless [Lease.Renew]
+// extends it. Use it to take the lock away from work that hangs. d is between 1 ms and 24 h. By
+// default a lease lasts as long as its session; see the TTL of a [Job].
+func ExpireAfter(d time.Duration) Option {
+	return func(o *acquireOptions) { o.expireAfter = d }
 }
 
 // MinHold keeps an exclusive lock unavailable for d after the grant, at most 24 h, even if the
 // lease ends sooner. It limits how often a job starts. To run a job once per period, use [Once].
 func MinHold(d time.Duration) Option {
-	return func(o *acquireOptions) { o.req.MinHold = durationpb.New(d) }
+	return func(o *acquireOptions) { o.minHold = d }
 }
 
 // Latest states the version of the work, a positive number such as a build number, so that older
@@ -135,7 +129,7 @@ func MinHold(d time.Duration) Option {
 func Latest(version int64) Option {
 	return func(o *acquireOptions) {
 		o.hasLatest = true
-		o.req.Latest = version
+		o.latest = version
 	}
 }
 
@@ -148,24 +142,21 @@ func Latest(version int64) Option {
 // success was not recorded (see [ErrNotRecorded]) or the record is gone. A lock keeps its last
 // 1,000 values in the built-in store, and "lkactor once" lists and removes them.
 //
-// Once is for [Client.WithLock], [Client.WithLocks] and the Locks of a job.Task. It belongs on one
-// exclusive lock of the job, which the work cannot release early. Anything else is
-// [ErrInvalidArgument].
+// Once is for [Client.WithLock] and the Locks of a job. It belongs on one exclusive lock, which the
+// work cannot release early. Anything else is [ErrInvalidArgument].
 func Once(value string) Option {
 	return func(o *acquireOptions) {
 		o.hasOnce = true
-		o.req.Once = value
+		o.once = value
 	}
 }
 
-// OnQueued calls fn when the request joins a queue, and again whenever a poll finds it at a new
-// position. The response has the position and the holders. fn runs on the goroutine that called
-// Acquire and must not block.
-func OnQueued(fn func(lock string, resp *AcquireResponse)) Option {
-	return func(o *acquireOptions) { o.onQueued = fn }
-}
-
-// onLongWait implements unsupported.OnLongWait.
-func onLongWait(fn func(lock string, waited time.Duration, resp *AcquireResponse)) Option {
-	return func(o *acquireOptions) { o.onLongWait = fn }
+// OnWait reports the progress of a request that has to wait. It calls fn when the request joins the
+// queue, 3 s later, and then at least every 20 s. In these calls, resp has the holders and a positive
+// Position. When the wait ends, it calls fn once more with a zero Position, and with the Lease if the
+// lock was granted.
+//
+// fn runs on the goroutine that acquires the lock, and must not block.
+func OnWait(fn func(lock string, waited time.Duration, resp *AcquireResponse)) Option {
+	return func(o *acquireOptions) { o.onWait = fn }
 }

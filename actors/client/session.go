@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"slices"
 	"sync"
 	"time"
@@ -19,7 +18,8 @@ const defaultSessionTTL = 15 * time.Second // N1
 // leader changes. If the process dies or stalls, the session expires after its TTL.
 //
 // A Session is safe for concurrent use, but it waits for one lock at a time and is the unit of
-// deadlock detection. Open one for each job.
+// deadlock detection. [Client.Run] opens one for each job, so you need your own only for leases
+// that do not begin and end with a function.
 type Session struct {
 	client *Client
 	id     string
@@ -30,18 +30,17 @@ type Session struct {
 	base   context.Context // see leaseParent
 	turn   chan struct{}   // full while an acquire is in progress (step 3)
 
-	jobLog    *slog.Logger // see jobLogger
 	closeOnce *closeOnce
 
 	mu        sync.Mutex // also guards the session's leases and groups
 	keepAlive keepAliveState
-	closing   bool                // Close or detach has been called
-	running   map[*Group]struct{} // the groups of the functions that are running; see Transact
-	idle      chan struct{}       // closed when running becomes empty; set by Close
-	seq       uint64              // of the latest acquire
-	poll      *call               // the latest acquire's call, while it is running
-	leases    map[string]*Lease   // by lock, until they end or their release is sent
-	waited    time.Duration       // see totalWait
+	closing   bool              // Close or Detach has been called
+	running   *Group            // of the job that uses the session, or nil; see enter
+	idle      chan struct{}     // closed when that job leaves; set by Close
+	seq       uint64            // of the latest acquire
+	poll      *call             // the latest acquire's call, while it is running
+	leases    map[string]*Lease // by lock, until they end or their release is sent
+	waited    time.Duration     // see totalWait
 	// unreported is the last lease that was found to be revoked by force after its context had been
 	// canceled. Close reports it.
 	unreported *Lease
@@ -53,17 +52,18 @@ type Session struct {
 // NewSession opens a session. The name is a label for lists and errors and need not be unique. ctx
 // limits only this call; the caller must close the session.
 func (c *Client) NewSession(ctx context.Context, name string, opts ...SessionOption) (*Session, error) {
-	o := &sessionOptions{req: pb.OpenSessionRequest{Name: name}}
+	var o sessionOptions
 	for _, opt := range opts {
-		opt(o)
+		if opt != nil {
+			opt(&o)
+		}
 	}
-	req := &o.req
+	req := o.request(name)
 	s := &Session{
 		client:    c,
 		name:      name,
 		ttl:       cmp.Or(req.Ttl.AsDuration(), defaultSessionTTL),
 		turn:      make(chan struct{}, 1),
-		jobLog:    cmp.Or(o.jobLog, c.log),
 		closeOnce: newCloseOnce(),
 		leases:    make(map[string]*Lease),
 	}
@@ -94,6 +94,7 @@ func (s *Session) start(opened reply) error {
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	s.base = withEnclosingSession(context.Background(), s.id)
 	s.keepAlive.succeeded = opened.sent
+	s.keepAlive.latency = time.Since(opened.sent)
 	s.scheduleKeepAlive(s.untilKeepAlive(opened.sent))
 	return nil
 }
@@ -109,7 +110,7 @@ func (s *Session) Done() <-chan struct{} { return s.ctx.Done() }
 func (s *Session) Err() error { return context.Cause(s.ctx) }
 
 // totalWait returns the time that the session has spent acquiring locks, successfully or not, and
-// pausing in [Session.Transact] as a deadlock victim. A wait counts once it has ended.
+// pausing between the attempts of its job. A wait counts once it has ended.
 func (s *Session) totalWait() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()

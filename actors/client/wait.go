@@ -10,45 +10,59 @@ import (
 // longWait is how long an acquire waits before it reports who holds the lock.
 const longWait = 3 * time.Second
 
-// A waitReporter reports an acquire once it has waited for longWait, and then again at its grant.
+// A waitReporter reports the progress of one acquire to [OnWait], and logs it if it takes long.
 type waitReporter struct {
-	lock     string
-	report   func(lock string, waited time.Duration, resp *AcquireResponse) // nil reports nothing
-	start    time.Time
-	reported bool
+	session *Session
+	claim   Claim
+	logs    bool // the client's logger accepts level Info
+	start   time.Time
+
+	wasQueued bool
+	wasLong   bool
 }
 
-func (w *waitReporter) pending() bool { return w.report != nil && !w.reported }
-
-// limit shortens the timeout of a poll, so that it returns the current holders when the report is
-// due.
+// limit shortens the timeout of a poll, so that it returns the current holders after longWait.
 func (w *waitReporter) limit(timeout time.Duration) time.Duration {
-	if !w.pending() {
+	hasListener := w.logs || w.claim.onWait != nil
+	if w.wasLong || !hasListener {
 		return timeout
 	}
 	return min(timeout, max(0, longWait-time.Since(w.start)))
 }
 
 func (w *waitReporter) queued(resp *pb.AcquireResponse) {
-	waited := time.Since(w.start)
-	if w.pending() && waited >= longWait {
-		w.reported = true
-		w.report(w.lock, waited, resp)
-	}
-}
-
-func (w *waitReporter) granted(resp *pb.AcquireResponse) {
-	if w.reported {
-		w.report(w.lock, time.Since(w.start), resp)
-	}
-}
-
-// logLongWait reports a long wait, unless the acquire has its own onLongWait.
-func (s *Session) logLongWait(lock string, waited time.Duration, resp *AcquireResponse) {
-	log := s.client.log.With("session", s.name, "lock", lock)
-	if resp.Lease != nil {
-		log.Info("acquired a lock", "token", resp.Lease.Token, "waited", waited.Round(time.Millisecond))
+	w.wasQueued = true
+	w.notify(resp)
+	if w.wasLong || time.Since(w.start) < longWait {
 		return
 	}
-	log.Info("waiting for a lock", "position", resp.Position, "reason", strings.Join(describeBlockers(resp), ", "))
+	w.wasLong = true
+	w.log("waiting for a lock", "position", resp.Position, "reason", strings.Join(describeBlockers(resp), ", "))
+}
+
+// ended reports the end of the acquire. l is nil unless it has succeeded.
+func (w *waitReporter) ended(l *Lease, last *pb.AcquireResponse) {
+	if !w.wasQueued {
+		return
+	}
+	if l == nil {
+		w.notify(new(pb.AcquireResponse))
+		return
+	}
+	w.notify(last)
+	if w.wasLong {
+		w.log("acquired a lock", "token", l.Token(), "waited", time.Since(w.start).Round(time.Millisecond))
+	}
+}
+
+func (w *waitReporter) notify(resp *pb.AcquireResponse) {
+	if w.claim.onWait != nil {
+		w.claim.onWait(w.claim.lock, time.Since(w.start), resp)
+	}
+}
+
+func (w *waitReporter) log(message string, args ...any) {
+	if w.logs {
+		w.session.client.log.With("session", w.session.name, "lock", w.claim.lock).Info(message, args...)
+	}
 }

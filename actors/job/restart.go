@@ -1,27 +1,28 @@
 package job
 
 import (
-	"time"
-
 	"github.com/asynkron/protoactor-go/actor"
 	"github.com/asynkron/protoactor-go/ctxext"
+
+	"github.com/leasekeeper/lkactor/actors/client"
 )
 
 // A restartState is the part of an actor's state that survives restarts. It lives in the actor's
 // context, because one producer can serve several actors.
 type restartState struct {
-	stopping bool  // the job has received Stopping
-	reported bool  // the job has sent Done
-	earlier  error // why a restart repeated the work, or nil
-	restarts int   // after a panic
-	progress progress
+	stopping bool          // the job has received Stopping
+	reported bool          // the job has sent Done
+	earlier  error         // why a restart repeated the work, or nil
+	restarts int           // after a panic
+	result   client.Result // of the workers that have ended
 }
 
-// progress is what a job's workers pass on to each other. Each owns it until it has ended.
-type progress struct {
-	plan     plan // nil until a worker needs it
-	attempts int
-	waited   time.Duration
+// add adds the result of the latest worker.
+func (s *restartState) add(r client.Result) {
+	r.Started = r.Started || s.result.Started
+	r.Attempts += s.result.Attempts
+	r.Waited += s.result.Waited
+	s.result = r
 }
 
 var (

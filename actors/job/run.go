@@ -3,6 +3,7 @@ package job
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -21,9 +22,9 @@ const (
 )
 
 // Run returns a producer of actors that run t under its locks, send [Done] to their parent and
-// stop. Each actor opens its own session, with the given options. If the session or a lease expires
-// while the job is waiting for t.Locks, the job starts over. Jobs wait concurrently, so they do not
-// reach a lock's queue in the order in which they were spawned.
+// stop. Each actor makes one call of [client.Client.Run], which describes how it waits and when it
+// starts over. Jobs wait concurrently, so they do not reach a lock's queue in the order in which they
+// were spawned.
 //
 // Stopping the actor cancels the work and waits for it to end. Only then do the locks pass on.
 // Closing c does the same, but waits only for a limited time. If the work is still running 10 s
@@ -35,9 +36,10 @@ const (
 // directive ends the job. Proto.Actor's default strategy restarts. After 10 restarts, another panic
 // ends the job without asking the supervisor, so the parent gets a result. If the supervisor
 // escalates, its own supervisor must restart or stop it: resuming it leaves the job suspended.
-func Run(c *client.Client, t Task, opts ...client.SessionOption) actor.Producer {
+func Run(c *client.Client, t Task) actor.Producer {
 	t.Locks = slices.Clone(t.Locks)
-	return func() actor.Actor { return &jobActor{client: c, task: t, opts: opts} }
+	t.Metadata = maps.Clone(t.Metadata)
+	return func() actor.Actor { return &jobActor{client: c, task: t} }
 }
 
 // Internal messages to a jobActor, apart from *child. They can outlive the incarnation that they
@@ -57,7 +59,6 @@ type (
 type jobActor struct {
 	client       *client.Client
 	task         Task
-	opts         []client.SessionOption
 	self         *actor.PID
 	worker       *worker // nil if an earlier incarnation has sent Done
 	child        *child  // nil unless the task's actor is running
@@ -128,13 +129,11 @@ func (a *jobActor) start(ctx actor.Context) {
 
 	a.self = ctx.Self()
 	a.worker = &worker{
-		client:   a.client,
-		task:     a.task,
-		opts:     a.opts,
-		log:      ctx.Logger(),
-		system:   ctx.ActorSystem(),
-		job:      a.self,
-		progress: &state.progress,
+		client: a.client,
+		task:   a.task,
+		log:    ctx.Logger(),
+		system: ctx.ActorSystem(),
+		job:    a.self,
 	}
 	a.worker.start()
 }
@@ -208,19 +207,20 @@ func (a *jobActor) restart(ctx actor.Context) {
 	if a.worker.panicked != nil {
 		state.earlier = a.worker.panicked
 		state.restarts++
+		state.add(a.worker.result)
 		return
 	}
 
 	// The restart is for a sibling's failure. It repeats only a task that it has interrupted.
 	err := a.worker.err
 	lostLease := errors.Is(err, client.ErrLeaseLost) && !errors.Is(err, client.ErrDeadlock)
-	endedByItself := err == nil || errors.Is(err, client.ErrNotRecorded) || (a.worker.called && lostLease)
+	endedByItself := err == nil || errors.Is(err, client.ErrNotRecorded) || (a.worker.result.Started && lostLease)
 	if endedByItself {
 		a.finish(ctx)
 		return
 	}
-	beganWork := a.worker.called || a.worker.deadlock != nil
-	if beganWork && state.earlier == nil {
+	state.add(a.worker.result)
+	if a.worker.result.Started && state.earlier == nil {
 		state.earlier = err
 	}
 }
@@ -241,25 +241,19 @@ func (a *jobActor) report(ctx actor.Context) {
 	}
 	state.reported = true
 	a.worker.stop()
+	state.add(a.worker.result)
 
 	err := a.worker.err
 	switch {
 	case a.worker.panicked != nil:
 		err = a.worker.panicked
-	case err != nil && state.restarts > 0:
+	case err != nil && state.restarts > 0, errors.Is(err, client.ErrLocked) && state.earlier != nil:
+		// The work is half done, so the error must not match ErrLocked.
 		err = fmt.Errorf("%w; after a restart: %v", state.earlier, err)
-	default:
-		err = afterInterruption(state.earlier, err)
 	}
 
 	if hasParent(ctx) {
-		ctx.Send(ctx.Parent(), &Done{
-			Name:     a.task.Name,
-			Err:      err,
-			Skipped:  a.worker.skipped && err == nil,
-			Attempts: state.progress.attempts,
-			Waited:   state.progress.waited,
-		})
+		ctx.Send(ctx.Parent(), &Done{PID: ctx.Self(), Name: a.task.Name, Err: err, Result: state.result})
 	} else if err != nil {
 		ctx.Logger().Error("job without a parent failed", "job", a.task.Name, "error", err)
 	}

@@ -2,8 +2,8 @@ package job
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
@@ -13,21 +13,12 @@ import (
 
 // A Task is a piece of work and the locks that it needs. Exactly one of Func and Actor must be set.
 type Task struct {
-	// Name labels the job's session and its [Done]. It is required, but need not be unique.
-	Name string
-
-	// Locks are acquired before the work begins, each with its own options; see [client.Lock]. They
-	// are taken in name order, and the job holds the first while it waits for the next. Identical
-	// claims count once. If two claims on a lock differ, the job fails with
-	// [client.ErrInvalidArgument].
-	//
-	// With [client.Latest] on a lock, a task is replaced by those with higher versions. With
-	// [client.Once], a task is skipped if it has already succeeded for a value.
-	Locks []client.Claim
-
-	// Timeout limits each wait before the work begins: for the session and all of Locks together.
-	// It does not limit the work. Zero means no limit.
-	Timeout time.Duration
+	// These are as in [client.Job], and all are optional.
+	Name     string            // labels the session and the [Done]; it need not be unique
+	Locks    []client.Claim    // acquired before the work begins; see [client.Lock]
+	Wait     time.Duration     // limits the time until the work begins, but never the work
+	TTL      time.Duration     // how long the locks stay held if this process dies
+	Metadata map[string]string // further labels of the session
 
 	// Func does the work, on its own goroutine. g has the leases on Locks, and Func may acquire
 	// more through it, in any order. ctx is canceled when a lease is lost or the job is stopped.
@@ -64,6 +55,10 @@ type Task struct {
 	Actor func(g *client.Group) *actor.Props
 }
 
+func (t *Task) job(log *slog.Logger) client.Job {
+	return client.Job{Name: t.Name, Locks: t.Locks, Wait: t.Wait, TTL: t.TTL, Metadata: t.Metadata, Logger: log}
+}
+
 func (t *Task) validate() error {
 	switch {
 	case t.Func == nil && t.Actor == nil:
@@ -83,37 +78,19 @@ func (t *Task) validate() error {
 // because it has to wait for them. A job that a stopping parent spawns is canceled, but its work
 // may have begun by then.
 type Done struct {
+	// PID identifies the job. It is the one that Spawn has returned.
+	PID *actor.PID
+	// Name is that of the task.
 	Name string
 
-	// Err is nil if Func returned nil, the actor stopped by itself or the work was skipped, and no
-	// lease is known to have been lost. If the work panicked and no restart succeeded, Err wraps only
-	// a [*PanicError]. Otherwise it has the error of Func or of the wait for Locks, and matches:
-	//
-	//   - [client.ErrLeaseLost] if a lease was lost, so the work may have been unprotected;
-	//   - [client.ErrSessionNotFound] if the session expired while Func was waiting for a lock;
-	//   - [context.DeadlineExceeded] if the Timeout passed;
-	//   - [context.Canceled] if the job was stopped while it was waiting, or running an actor;
-	//   - [client.ErrLocked] if a lock was not free in time;
-	//   - [client.ErrReplaced] if a higher version of [client.Latest] is queued or has run;
-	//   - [client.ErrNotRecorded] if the work succeeded, but Once could not record that.
-	//
-	// A job that was interrupted never reports ErrLocked, which could pass for "another job has done
-	// it". Err matches the cause of the interruption instead. That is [client.ErrDeadlock] for a
-	// victim that could not get its locks again.
+	// Err is the error of [client.Client.Run]. It is nil if Func returned nil, the actor stopped by
+	// itself or the work was skipped, and no lease is known to have been lost. It matches
+	// [context.Canceled] if the job was stopped while it was waiting, or running an actor. If the work
+	// panicked and no restart succeeded, Err wraps only a [*PanicError].
 	Err error
 
-	// Skipped reports whether the work was skipped, because it had already succeeded for the value
-	// of [client.Once]. Err is nil then.
-	Skipped bool
-
-	// Attempts is how often the job has begun to acquire its locks. It is 1 for an undisturbed job,
-	// and grows each time the job starts over: as a deadlock victim, after a restart, or in a new
-	// session. It is 0 if the job never opened a session.
-	Attempts int
-
-	// Waited is the time that all attempts have spent waiting: for a session, for Locks, for locks
-	// that the work acquired through its group, and in the pauses between attempts.
-	Waited time.Duration
+	// Result says whether the work has started or was skipped. It covers all restarts.
+	client.Result
 }
 
 // A PanicError reports that the work of a [Task] panicked.
@@ -127,31 +104,3 @@ type PanicError struct {
 
 // Error returns a message with the value, but without the stack.
 func (e *PanicError) Error() string { return fmt.Sprintf("panic: %v", e.Value) }
-
-// afterInterruption returns the result of a task whose work was interrupted by cause, which may be
-// nil, and whose last attempt ended with err.
-func afterInterruption(cause, err error) error {
-	if cause == nil || !errors.Is(err, client.ErrLocked) {
-		return err
-	}
-	return notLocked{fmt.Errorf("%w; on the next attempt: %w", cause, err)}
-}
-
-// notLockedIfCanceled returns err, which no longer matches ErrLocked if the wait was interrupted by
-// the cancellation of ctx.
-func notLockedIfCanceled(ctx context.Context, err error) error {
-	interrupted := ctx.Err() != nil && (errors.Is(err, ctx.Err()) || errors.Is(err, context.Cause(ctx)))
-	if interrupted && errors.Is(err, client.ErrLocked) {
-		return notLocked{err}
-	}
-	return err
-}
-
-// notLocked matches the same errors as the one that it holds, except for client.ErrLocked.
-type notLocked struct{ error }
-
-func (e notLocked) Is(target error) bool {
-	return target != client.ErrLocked && errors.Is(e.error, target)
-}
-
-func (e notLocked) As(target any) bool { return errors.As(e.error, target) }

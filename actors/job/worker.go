@@ -15,12 +15,8 @@ import (
 	"github.com/leasekeeper/lkactor/actors/client"
 )
 
-const (
-	// startOverDelay is the pause before a job replaces a session that it lost while waiting.
-	startOverDelay = 100 * time.Millisecond
-	// stopGrace is how long the work may take to stop before it is reported.
-	stopGrace = 10 * time.Second
-)
+// stopGrace is how long the work may take to stop before it is reported.
+const stopGrace = 10 * time.Second
 
 var (
 	errGoexit        = errors.New("the job's function called runtime.Goexit")
@@ -31,7 +27,6 @@ var (
 type worker struct {
 	client *client.Client
 	task   Task
-	opts   []client.SessionOption
 	log    *slog.Logger
 	system *actor.ActorSystem
 	job    *actor.PID
@@ -41,13 +36,9 @@ type worker struct {
 	done    chan struct{}
 
 	// The goroutine owns these until it closes done.
-	progress     *progress
-	waitingSince time.Time // when the current wait for the task's locks began
-	called       bool      // the last attempt got as far as the work
-	skipped      bool      // the work has already succeeded for the value of Once
-	deadlock     error     // why the work was interrupted and had to be repeated, or nil
-	err          error
-	panicked     *PanicError
+	result   client.Result
+	err      error
+	panicked *PanicError
 }
 
 // start starts the goroutine. It sends returned at the end, unless the worker has been stopped.
@@ -89,132 +80,46 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-// run sets w.err or w.panicked. It ends after the task's session has been closed.
+// run sets the worker's results. It ends after the task's session has been closed.
 func (w *worker) run(ctx context.Context) {
-	if err := w.prepare(); err != nil {
+	if err := w.task.validate(); err != nil {
 		w.err = err
 		return
 	}
-	defer func() {
-		if value := recover(); value != nil {
-			w.panicked = &PanicError{Value: value, Stack: debug.Stack()}
-		}
-		if p := w.panicked; p != nil {
-			// Proto.Actor logs only the value, and a restart that succeeds leaves no error.
-			log := w.log
-			if p.Stack != nil {
-				log = log.With("stack", string(p.Stack))
-			}
-			log.Error("job panicked", "job", w.task.Name, "value", p.Value)
-		}
-	}()
-
 	w.err = errGoexit // stays if the function neither returns nor panics
-	w.waitingSince = time.Now()
-	for {
-		err := w.runSession(ctx)
-		lostSession := errors.Is(err, client.ErrLeaseLost) || errors.Is(err, client.ErrSessionNotFound)
-		startOver := lostSession && !w.called && !errors.Is(err, client.ErrRevoked)
-		if !startOver {
-			w.err = afterInterruption(w.deadlock, err)
-			return
-		}
-		start := time.Now()
-		select {
-		case <-time.After(startOverDelay):
-		case <-ctx.Done():
-		}
-		w.progress.waited += time.Since(start)
-	}
-}
-
-// prepare checks the task and makes its plan, unless an earlier worker has done that.
-func (w *worker) prepare() (err error) {
-	if w.progress.plan != nil {
-		return nil
-	}
-	if err := w.task.validate(); err != nil {
-		return err
-	}
-	w.progress.plan, err = newPlan(w.client, w.task.Locks)
-	return err
-}
-
-// runSession runs the task in a new session.
-func (w *worker) runSession(ctx context.Context) error {
-	waitCtx, cancel := w.waitContext(ctx)
-	defer cancel()
-	start := time.Now()
 	// A client logs nothing by default, but an actor system always has a logger.
-	opts := append(slices.Clip(w.opts), jobLogger(w.log))
-	session, err := w.client.NewSession(waitCtx, w.task.Name, opts...)
-	w.progress.waited += time.Since(start)
-	if err != nil {
-		return err
-	}
-	defer func() { w.progress.waited += totalWait(session) }()
-	defer w.closeSession(session)
-	return session.TransactAndClose(ctx, w.attempt)
-}
+	w.result, w.err = w.client.Run(ctx, w.task.job(w.log), w.workAndRecover)
 
-func (w *worker) closeSession(s *client.Session) {
-	err := s.Close()
-	if errors.Is(err, client.ErrLeaseLost) {
+	if err := w.result.CloseErr; errors.Is(err, client.ErrLeaseLost) {
 		w.log.Warn("a lease was lost before its session was closed", "job", w.task.Name, "error", err)
 	} else if err != nil {
 		w.log.Warn("session will expire because it could not be closed", "job", w.task.Name, "error", err)
 	}
 }
 
-// attempt acquires the task's locks and does its work. ctx is the context of g.
-func (w *worker) attempt(ctx context.Context, g *client.Group) error {
-	w.progress.attempts++
-	if w.called { // a deadlock victim is starting over
-		w.waitingSince = time.Now()
-	}
-	w.called = false
-	err := w.acquireLocks(ctx, g)
-	if w.skipped {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-
-	w.called = true
-	err = w.workAndRecord(ctx, g)
-	if cause := context.Cause(ctx); errors.Is(cause, client.ErrDeadlock) {
-		w.deadlock = cause
-	}
-	return notLockedIfCanceled(ctx, err)
-}
-
-func (w *worker) acquireLocks(ctx context.Context, g *client.Group) error {
-	waitCtx, cancel := w.waitContext(ctx)
-	defer cancel()
-	skipped, err := w.progress.plan.Acquire(waitCtx, g)
-	w.skipped = skipped
-	return notLockedIfCanceled(ctx, err)
-}
-
-func (w *worker) waitContext(ctx context.Context) (context.Context, context.CancelFunc) {
-	if w.task.Timeout == 0 {
-		return ctx, func() {}
-	}
-	return context.WithDeadline(ctx, w.waitingSince.Add(w.task.Timeout))
-}
-
-// workAndRecord does the work, and finishes the plan even if the work panics.
-func (w *worker) workAndRecord(ctx context.Context, g *client.Group) (err error) {
-	succeeded := false
+// workAndRecover does the work, and turns a panic into an error that ends the job.
+func (w *worker) workAndRecover(ctx context.Context, g *client.Group) (err error) {
 	defer func() {
-		if failure := w.progress.plan.Finish(g, succeeded); failure != nil {
-			err = failure
+		if value := recover(); value != nil {
+			w.panicked = &PanicError{Value: value, Stack: debug.Stack()}
 		}
+		if w.panicked == nil {
+			return
+		}
+		w.logPanic()
+		w.cancel() // only the supervisor may repeat this work, even for a deadlock victim
+		err = w.panicked
 	}()
-	err = w.work(ctx, g)
-	succeeded = err == nil && w.panicked == nil
-	return err
+	return w.work(ctx, g)
+}
+
+// logPanic logs the stack. Proto.Actor logs only the value, and a successful restart leaves no error.
+func (w *worker) logPanic() {
+	log := w.log
+	if w.panicked.Stack != nil {
+		log = log.With("stack", string(w.panicked.Stack))
+	}
+	log.Error("job panicked", "job", w.task.Name, "value", w.panicked.Value)
 }
 
 // work runs the task's function or actor, and reports it if it is slow to stop.
@@ -227,7 +132,7 @@ func (w *worker) work(ctx context.Context, g *client.Group) error {
 	disarm := context.AfterFunc(stopping, func() {
 		cause := context.Cause(stopping)
 		if isRelease(cause) {
-			return // the work has released its group, so it keeps no lock
+			return // the work has abandoned its group, so it keeps no lock
 		}
 		select {
 		case <-time.After(stopGrace):
@@ -243,7 +148,7 @@ func (w *worker) work(ctx context.Context, g *client.Group) error {
 	return w.runChild(ctx, g, stopping.Done(), func() { markStopping(errActorStopping) })
 }
 
-// isRelease reports whether cause is that of a group that has been released. No other cause wraps
+// isRelease reports whether cause is that of a group that has been abandoned. No other cause wraps
 // context.Canceled, and a job that is stopped has that error itself.
 func isRelease(cause error) bool { return errors.Is(errors.Unwrap(cause), context.Canceled) }
 
@@ -285,7 +190,7 @@ func (w *worker) runChild(ctx context.Context, g *client.Group, stopping <-chan 
 
 	if c.failure != nil {
 		w.panicked = c.failure
-		return nil // an error would make a deadlock victim start over
+		return c.failure
 	}
 	if c.completed {
 		return nil

@@ -68,11 +68,6 @@ func RefusingLeases(ctx context.Context, c *client.Client, req *pb.ListProblemsR
 	return resp.GetListProblems().GetRefusingLeases(), err
 }
 
-// Detach stops the keepalives and cancels the contexts of the session's leases, but leaves the
-// session open in the service. Its locks stay held until its TTL has passed. Any process of the
-// same user can continue with [KeepAlive] and [CloseSession]. Closing s has no effect afterwards.
-func Detach(s *client.Session) { hooks.Detach.(func(*client.Session))(s) }
-
 // KeepAlive extends a session that was left open by [Detach], possibly in another process, by its
 // TTL. If ttl is longer than that, it first becomes the session's TTL. KeepAlive returns the
 // session's leases, or [client.ErrSessionNotFound].
@@ -92,22 +87,4 @@ func CloseSession(ctx context.Context, c *client.Client, id string) (*pb.CloseSe
 	req := &pb.CloseSessionRequest{SessionId: id}
 	resp, err := do(ctx, c, "close session", id, &pb.Request{Op: &pb.Request_CloseSession{CloseSession: req}})
 	return resp.GetCloseSession(), err
-}
-
-// NextExtension returns a channel that is closed when the deadline of l next moves. To see every
-// change, call it before [client.Lease.Deadline].
-func NextExtension(l *client.Lease) <-chan struct{} {
-	return hooks.NextExtension.(func(*client.Lease) <-chan struct{})(l)
-}
-
-// Expire treats l as if its time were up, unless it is already lost or released. It is for a caller
-// that needs longer to stop a job than [client.Lease.Context] allows, and watches the deadline
-// itself. The context's cause then says why the lease was not extended, and the service records the
-// end of the lease as an expiry. The lock stays held until its release or its deadline.
-func Expire(l *client.Lease) { hooks.Expire.(func(*client.Lease))(l) }
-
-// OnLongWait calls fn instead of logging a long wait: once with the holders after 3 s, and then
-// once more with the lease if the lock is granted. fn runs like that of [client.OnQueued].
-func OnLongWait(fn func(lock string, waited time.Duration, resp *pb.AcquireResponse)) client.Option {
-	return hooks.OnLongWait.(func(func(string, time.Duration, *pb.AcquireResponse)) client.Option)(fn)
 }

@@ -9,6 +9,8 @@ import (
 const (
 	// MetadataHost is the name of the machine that the session runs on.
 	MetadataHost = "host"
+	// MetadataPID is the ID of the process that keeps the session alive.
+	MetadataPID = "pid"
 	// MetadataReason says why the session holds its locks.
 	MetadataReason = "reason"
 	// MetadataLogin is the operating system's name for the person who opened the session. Unlike

@@ -3,7 +3,6 @@ package cli
 import (
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,12 +16,6 @@ import (
 // LockCountKey is the metadata key that marks a session of lkactor acquire. Its value is the number
 // of locks, so that renew and release notice a missing lease with only the session's ID.
 const LockCountKey = "acquired-locks"
-
-// ProcessMetadata returns the session metadata that identifies this process.
-func ProcessMetadata() map[string]string {
-	host, _ := os.Hostname()
-	return map[string]string{pb.MetadataHost: host, "pid": strconv.Itoa(os.Getpid())}
-}
 
 // SessionLabel returns "NAME@HOST", or only the name if the session has no host metadata.
 func SessionLabel(s *pb.SessionInfo) string {
@@ -121,3 +114,18 @@ func FormatMinHold(h *pb.MinHold) string {
 
 // Rounded is ShortDuration for a protobuf duration.
 func Rounded(d *durationpb.Duration) string { return ShortDuration(d.AsDuration()) }
+
+// WaitNotice returns the line that says why a queued request is waiting.
+func WaitNotice(lock string, resp *pb.AcquireResponse) string {
+	line := fmt.Sprintf("lkactor: waiting for %q at position %d", lock, resp.Position)
+	if len(resp.Holders) > 0 {
+		line += ", held by " + HolderLabel(resp.Holders[0].Session)
+	}
+	if resp.HolderCount > 1 {
+		line += fmt.Sprintf(" and %d more", resp.HolderCount-1)
+	}
+	if resp.MinHold != nil {
+		line += ", " + FormatMinHold(resp.MinHold)
+	}
+	return line
+}

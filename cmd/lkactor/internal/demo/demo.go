@@ -219,10 +219,14 @@ func (j *job) say(format string, args ...any) {
 }
 
 func (j *job) acquire(ctx context.Context, lock string, opts ...client.Option) (*client.Lease, error) {
-	onQueued := client.OnQueued(func(_ string, r *pb.AcquireResponse) {
-		j.say("waits for %s at position %d", lock, r.Position)
+	var position uint32
+	onWait := client.OnWait(func(_ string, _ time.Duration, r *pb.AcquireResponse) {
+		if r.Position > 0 && r.Position != position {
+			j.say("waits for %s at position %d", lock, r.Position)
+		}
+		position = r.Position
 	})
-	l, err := j.Acquire(ctx, lock, append(opts, onQueued)...)
+	l, err := j.Acquire(ctx, lock, append(opts, onWait)...)
 	if err != nil {
 		return nil, err
 	}

@@ -3,7 +3,7 @@ package inspect
 import (
 	"context"
 	"errors"
-	"fmt"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -54,18 +54,18 @@ func editCommand(cmd *cobra.Command, key string, fn editor) *cobra.Command {
 		}
 		req := editRequest{lock: lock, args: args[1:], initial: initial}
 
-		notify := func(_ string, resp *client.AcquireResponse) {
-			line := fmt.Sprintf("lkactor: waiting for %q at position %d", lock, resp.Position)
-			if len(resp.Holders) > 0 {
-				line += ", held by " + cli.HolderLabel(resp.Holders[0].Session)
+		var position uint32
+		notify := func(_ string, _ time.Duration, resp *client.AcquireResponse) {
+			if resp.Position > 0 && resp.Position != position {
+				cli.PrintLine(cmd.ErrOrStderr(), cli.WaitNotice(lock, resp))
 			}
-			cli.PrintLine(cmd.ErrOrStderr(), line)
+			position = resp.Position
 		}
 		var e edit
 		err = c.WithLock(cmd.Context(), lock, func(ctx context.Context, l *client.Lease) (err error) {
 			e, err = editRecord(ctx, c, l, key, fn, req)
 			return err
-		}, client.OnQueued(notify))
+		}, client.OnWait(notify))
 		switch {
 		case errors.Is(err, client.ErrAlreadyHeld):
 			return &cli.CodeError{Code: cli.ExitUsage, Err: err}

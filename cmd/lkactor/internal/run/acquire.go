@@ -77,8 +77,7 @@ exit-codes' for others.`,
 // personMetadata identifies the person who requests the locks. It has no PID, because this process
 // will exit.
 func personMetadata() map[string]string {
-	host, _ := os.Hostname()
-	return map[string]string{pb.MetadataHost: host, pb.MetadataLogin: loginName()}
+	return map[string]string{pb.MetadataPID: "", pb.MetadataLogin: loginName()}
 }
 
 // loginName returns the name of the person who runs this command, even under sudo.
@@ -113,12 +112,7 @@ func (a *acquireFlags) acquireAndDetach(ctx context.Context, stdout, stderr io.W
 	if err != nil {
 		return err
 	}
-	defer func() {
-		if err := c.Close(); err != nil && !errors.Is(err, client.ErrLeaseLost) {
-			cli.PrintLine(stderr,
-				fmt.Sprintf("lkactor: cannot close the session; it expires within %v: %v", a.ttl, err))
-		}
-	}()
+	defer c.Close()
 	if err := a.checkQuota(ctx, c); err != nil {
 		return err
 	}
@@ -128,16 +122,22 @@ func (a *acquireFlags) acquireAndDetach(ctx context.Context, stdout, stderr io.W
 	}
 	// The session has a short TTL until the output is written. If this process is killed before
 	// that, nobody knows the session's ID, so only its expiry can pass the locks on.
-	held, err := a.acquire(ctx, c, min(a.ttl, request.DefaultSessionTTL), stderr)
-	if err != nil {
-		return a.acquireExit(err)
+	result, err := a.withLocks(ctx, c, min(a.ttl, request.DefaultSessionTTL), stderr, func(held *heldLocks) error {
+		if err := a.handOver(ctx, c, parents, held, stdout); err != nil {
+			held.abandon()
+			return err
+		}
+		held.group.Session().Detach()
+		return nil
+	})
+	if result.CloseErr != nil && !errors.Is(result.CloseErr, client.ErrLeaseLost) {
+		cli.PrintLine(stderr,
+			fmt.Sprintf("lkactor: cannot close the session; it expires within %v: %v", a.ttl, result.CloseErr))
 	}
-	if err := a.handOver(ctx, c, parents, held, stdout); err != nil {
-		held.abandon()
-		return err
+	if errors.Is(err, client.ErrLeaseLost) {
+		return &cli.CodeError{Code: cli.ExitLost, Err: err}
 	}
-	unsupported.Detach(held.session)
-	return nil
+	return err
 }
 
 // checkQuota returns an error if the service would refuse to raise the TTL after the wait.
@@ -167,7 +167,7 @@ func (a *acquireFlags) handOver(
 	}
 	ctx, cancel := context.WithTimeout(ctx, a.conn.Timeout)
 	defer cancel()
-	session := detachedSession{id: held.session.ID(), lockCount: len(a.locks)}
+	session := detachedSession{id: held.group.Session().ID(), lockCount: len(a.locks)}
 	_, err := session.renew(ctx, c, a.ttl)
 	// If an outage has outlasted the short TTL, the client has given the leases up and is releasing
 	// them, even if the service still had them when it raised the TTL.
@@ -185,7 +185,7 @@ func (a *acquireFlags) handOver(
 }
 
 func (a *acquireFlags) print(ctx context.Context, p parents, held *heldLocks, stdout io.Writer) error {
-	id := held.session.ID()
+	id := held.group.Session().ID()
 	leases := held.leases()
 	var output bytes.Buffer
 	if a.json {

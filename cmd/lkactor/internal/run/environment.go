@@ -78,7 +78,7 @@ func (p parents) sessionsWith(own string) variable {
 
 // jobEnvironment returns the environment for the job of lkactor run.
 func jobEnvironment(p parents, held *heldLocks) []string {
-	variables := append(leaseVariables(p.leasesWith(held.leases())), p.sessionsWith(held.session.ID()))
+	variables := append(leaseVariables(p.leasesWith(held.leases())), p.sessionsWith(held.group.Session().ID()))
 	// The job must not be able to renew or release an enclosing session by accident.
 	variables = append(variables, variable{name: sessionVariable})
 	return environmentWith(variables)

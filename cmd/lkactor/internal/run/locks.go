@@ -4,7 +4,6 @@ package run
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -17,47 +16,69 @@ import (
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/run/guard"
 )
 
-// acquire waits for the locks, in a session with the given TTL. If it becomes a deadlock victim,
-// or loses a lease or its session, it starts over, which is safe because
-// the job has not started. Closing c closes the session.
-func (f *lockFlags) acquire(
-	ctx context.Context, c *client.Client, ttl time.Duration, stderr io.Writer,
-) (*heldLocks, error) {
-	ctx, clock := f.startWaitClock(ctx)
+// withLocks runs work as a job with the flags' locks and the given TTL. ctx limits only the wait. If
+// the work has not started, the error has an exit code.
+func (f *lockFlags) withLocks(
+	ctx context.Context, c *client.Client, ttl time.Duration, stderr io.Writer, work func(*heldLocks) error,
+) (client.Result, error) {
+	waitCtx, clock := f.startWaitClock(ctx)
 	defer clock.stop()
-	options := []client.Option{client.MaxQueue(f.maxQueue), clock.option()}
-	if f.verbose {
-		options = append(options, printLongWaits(stderr))
+	if err := f.checkParents(waitCtx, c); err != nil {
+		return client.Result{}, f.acquireExit(err)
 	}
-	if err := f.checkParents(ctx, c); err != nil {
-		return nil, err
-	}
+
+	// Once the work has begun, a signal is for the command, and must not look like a lost lease.
+	jobCtx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer cancel(nil)
+	cutLoose := context.AfterFunc(waitCtx, func() { cancel(context.Cause(waitCtx)) })
+	defer cutLoose()
 
 	checkTTL := sync.OnceFunc(func() { f.warnIfTooFar(c, stderr) })
-	var session *client.Session
-	for {
-		var err error
-		if session == nil || session.Err() != nil {
-			session, err = c.NewSession(ctx, f.name, client.SessionTTL(ttl), client.Metadata(f.metadata))
-			if err != nil {
-				return nil, err
-			}
-			checkTTL()
+	printer := waitPrinter{stderr: stderr}
+	onWait := client.OnWait(func(lock string, waited time.Duration, resp *client.AcquireResponse) {
+		checkTTL()
+		clock.observe(resp)
+		if f.verbose {
+			printer.observe(lock, waited, resp)
 		}
+	})
 
-		held := &heldLocks{session: session, locks: f.locks, ttl: ttl, clock: guard.NewConverter(ttl)}
-		err = held.acquireAll(ctx, f, options, clock)
-		if err == nil {
-			return held, nil
+	started := false
+	job := client.Job{Name: f.name, Locks: f.claims(onWait), TTL: ttl, Metadata: f.metadata}
+	result, err := c.Run(jobCtx, job, func(_ context.Context, g *client.Group) error {
+		held := &heldLocks{group: g, locks: f.locks, ttl: ttl, clock: guard.NewConverter(ttl)}
+		if !cutLoose() {
+			held.abandon()
+			return context.Cause(waitCtx)
 		}
-
-		held.abandon()
-		expired := errors.Is(err, client.ErrLeaseLost) && !errors.Is(err, client.ErrRevoked)
-		startOver := expired || errors.Is(err, client.ErrDeadlock) || errors.Is(err, client.ErrSessionNotFound)
-		if !startOver {
-			return nil, err
-		}
+		started = true
+		checkTTL()
+		return work(held)
+	})
+	result.Started = started
+	if !started {
+		err = f.acquireExit(err)
 	}
+	return result, err
+}
+
+// claims returns the job's locks with their options.
+func (f *lockFlags) claims(onWait client.Option) []client.Claim {
+	var claims []client.Claim
+	for _, lock := range f.locks {
+		options := []client.Option{client.MaxQueue(f.maxQueue), onWait}
+		if f.neverWaits() {
+			options = append(options, client.NoWait())
+		}
+		if lock.shared {
+			options = append(options, client.Shared(), client.Limit(lock.limit))
+		} else {
+			options = append(options, client.MinHold(f.minHold))
+			options = append(options, f.skip.options()...)
+		}
+		claims = append(claims, client.Lock(lock.name, options...))
+	}
+	return claims
 }
 
 // warnIfTooFar warns if --ttl is too short for the distance to the service.
@@ -70,61 +91,17 @@ func (f *lockFlags) warnIfTooFar(c *client.Client, stderr io.Writer) {
 
 // heldLocks tracks the leases of a job. It is not safe for concurrent use.
 type heldLocks struct {
-	session *client.Session
-	group   *client.Group
-	locks   lockRequests
-	ttl     time.Duration
-	clock   *guard.Converter
-	lostAt  time.Duration // on the clock of guard.Now, or 0
+	group  *client.Group
+	locks  lockRequests
+	ttl    time.Duration
+	clock  *guard.Converter
+	lostAt time.Duration // on the clock of guard.Now, or 0
 	// gaveUp is set if guardDeadline found a lease so close to its end that the guard must act.
 	gaveUp bool
-	// intactAtEnd is set by record if no lease had been lost when the job ended.
-	intactAtEnd bool
-}
-
-// acquireAll acquires the locks in order, and returns nil if the job may start. It takes them one
-// by one, because the clock must know when each wait ends. If it fails, the caller must call
-// abandon.
-func (h *heldLocks) acquireAll(ctx context.Context, f *lockFlags, options []client.Option, clock *waitClock) error {
-	h.group, _ = h.session.AcquireAll(ctx) // an empty group, which cannot fail
-	for _, lock := range h.locks {
-		own := append(f.skip.options(), client.MinHold(f.minHold))
-		if lock.shared {
-			own = []client.Option{client.Shared(), client.Limit(lock.limit)}
-		}
-		_, err := h.group.Acquire(ctx, lock.name, append(own, options...)...)
-		clock.leaveQueue()
-		if err != nil {
-			return err
-		}
-	}
-	return h.awaitMargin(ctx)
-}
-
-// awaitMargin waits until every lease has at least half the TTL left, or a lease is lost. A delayed
-// grant may have so little time left that the guard would stop the job right after starting it.
-func (h *heldLocks) awaitMargin(ctx context.Context) error {
-	held := h.group.Context()
-	for _, l := range h.group.Leases() {
-		for {
-			// Get the channel before reading the deadline, so that no extension is missed.
-			extended := unsupported.NextExtension(l)
-			if held.Err() != nil || time.Until(l.Deadline()) >= h.ttl/2 {
-				break
-			}
-			select {
-			case <-extended:
-			case <-held.Done():
-			case <-ctx.Done():
-				return context.Cause(ctx)
-			}
-		}
-	}
-	return context.Cause(held)
 }
 
 // abandon releases the locks of a job that never started, so that they leave no minimum hold. It
-// does not wait: the session finishes the releases before its next acquire, or when it closes.
+// does not wait: the session finishes the releases when it closes.
 func (h *heldLocks) abandon() {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -160,7 +137,7 @@ func (h *heldLocks) expire() {
 		return
 	}
 	for _, l := range h.group.Leases() {
-		unsupported.Expire(l)
+		l.Expire()
 	}
 }
 
@@ -169,27 +146,8 @@ func (h *heldLocks) expire() {
 func (h *heldLocks) loss() error {
 	for _, l := range h.group.Leases() {
 		if time.Until(l.Deadline()) <= 0 {
-			unsupported.Expire(l)
+			l.Expire()
 		}
 	}
 	return context.Cause(h.group.Context())
-}
-
-// lossExit returns an error if a lease was lost while the job ran. The session must have been
-// closed, with the result closeErr.
-func (h *heldLocks) lossExit(result guard.Result, closeErr error) error {
-	lost := context.Cause(h.group.Context())
-	if result.Lost {
-		return cli.Exitf(cli.ExitLost, "stopped the command: %w", lost)
-	}
-	revoked := errors.Is(lost, client.ErrRevoked) || errors.Is(lost, client.ErrSessionNotFound)
-	endedFirst := errors.Is(lost, client.ErrClosed) || h.gaveUp || (h.intactAtEnd && !revoked)
-	if errors.Is(closeErr, client.ErrLeaseLost) {
-		lost = errors.Unwrap(closeErr)
-	} else if endedFirst && !result.Late {
-		// The job ended before the guard had to stop it, so it was protected to the end.
-		return nil
-	}
-	return cli.Exitf(cli.ExitLost, "the command exited with %d, but may have overlapped with the next holder: %w",
-		result.Code, lost)
 }

@@ -79,7 +79,7 @@ wait or a higher version replaces the job, and 79 if a lease was lost; see
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := r.complete(cmd, defaultSessionName(args[0]), cli.ProcessMetadata()); err != nil {
+			if err := r.complete(cmd, defaultSessionName(args[0]), make(map[string]string)); err != nil {
 				return err
 			}
 			if err := r.skip.complete(cmd.Flags(), &r.lockFlags); err != nil {
@@ -152,51 +152,46 @@ func (r *runFlags) runJob(
 	if err != nil {
 		return result, false, err
 	}
-	held, err := r.acquire(ctx, c, r.ttl, stderr)
-	if isSkip(err) {
-		if r.verbose || r.skip.latest != 0 { // no version is dropped in silence
-			cli.PrintLine(stderr, fmt.Sprintf("lkactor: %q: skipped, already done for %q; "+
-				"to repeat it, see 'lkactor once forget'", r.skip.lock, r.skip.once))
+
+	var held *heldLocks
+	outcome, err := r.withLocks(ctx, c, r.ttl, stderr, func(h *heldLocks) (err error) {
+		held = h
+		job := guard.Job{Args: command, Env: jobEnvironment(parents, h), TTL: r.ttl, Deadline: h.guardDeadline}
+		result, err = job.Run(ctx, signals)
+		started = err == nil && result.StartError == ""
+		if !started {
+			h.abandon()
+			return cmp.Or(err, errCommandFailed)
 		}
+		return h.conclude(c, &r.skip, result)
+	})
+	reportsSkip := r.verbose || r.skip.latest != 0 // no version is dropped in silence
+	if outcome.Skipped && reportsSkip {
+		cli.PrintLine(stderr, fmt.Sprintf("lkactor: %q: skipped, already done for %q; "+
+			"to repeat it, see 'lkactor once forget'", r.skip.lock, r.skip.once))
+	}
+	if !outcome.Started {
+		return result, false, r.conflictExit(ctx, err)
+	}
+
+	// After a loss, the error names the cause, and there is little left to release.
+	lost := result.Lost || result.Late || errors.Is(outcome.CloseErr, client.ErrLeaseLost)
+	if outcome.CloseErr != nil && !lost {
+		cli.PrintLine(stderr,
+			fmt.Sprintf("lkactor: cannot release the locks; they expire within %v: %v", r.ttl, outcome.CloseErr))
+	}
+	switch {
+	case started:
+		return result, true, held.exit(result, err, outcome.CloseErr)
+	case result.StartError != "":
 		return result, false, nil
 	}
-	if err != nil {
-		return result, false, r.conflictExit(ctx, r.acquireExit(err))
-	}
-
-	job := guard.Job{
-		Args:     command,
-		Env:      jobEnvironment(parents, held),
-		TTL:      r.ttl,
-		Deadline: held.guardDeadline,
-	}
-	result, err = job.Run(ctx, signals)
-	started = err == nil && result.StartError == ""
-	overran := result.Lost || result.Late
-	if !started {
-		held.abandon()
-	} else if overran {
-		held.expire()
-	}
-	recordErr := held.record(&r.skip, started && result.Code == 0 && !overran, result.Interrupted)
-
-	// Close without releasing first, because only then does the service report a forced revocation.
-	closeErr := held.session.Close()
-	// After a loss, the error names the cause, and there is little left to release.
-	if closeErr != nil && !overran && !errors.Is(closeErr, client.ErrLeaseLost) {
-		cli.PrintLine(stderr,
-			fmt.Sprintf("lkactor: cannot release the locks; they expire within %v: %v", r.ttl, closeErr))
-	}
-	if !started {
-		return result, false, err
-	}
-	return result, true, cmp.Or(recordErr, held.lossExit(result, closeErr))
+	return result, false, err
 }
 
 // conflictExit applies --conflict-exit-code to an error from acquireExit.
 func (r *runFlags) conflictExit(ctx context.Context, err error) error {
-	// An interrupted wait also fails because the lock is held, but must not look like a skipped
-	// run.
+	// A job that is interrupted as its wait ends must not look like a skipped run.
 	if cli.ExitCode(err) != cli.ExitLocked || ctx.Err() != nil {
 		return err
 	}

@@ -11,10 +11,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/lockactor/record"
-	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 // skipFlags holds the flags with which run may skip its command. They apply to its only --lock.
@@ -91,36 +89,7 @@ func (s *skipFlags) options() (options []client.Option) {
 		options = append(options, client.Latest(int64(s.latest)))
 	}
 	if s.once != "" {
-		options = append(options, client.Once(s.once), unsupported.RecordsOnce())
+		options = append(options, client.Once(s.once))
 	}
 	return options
-}
-
-// isSkip reports whether err is that of an acquire whose value is already recorded.
-func isSkip(err error) bool {
-	failure, ok := errors.AsType[*client.AcquireError](err)
-	return ok && failure.Response.GetStatus() == pb.AcquireStatus_ACQUIRE_STATUS_DONE
-}
-
-// record records the value of --once. It returns an error only if the command has
-// succeeded, because any other outcome matters more.
-func (h *heldLocks) record(skip *skipFlags, succeeded, interrupted bool) error {
-	h.intactAtEnd = h.group.Context().Err() == nil
-	// If run gave up and the job still succeeded, it ended before the guard had to stop it.
-	succeeded = succeeded && (h.intactAtEnd || h.gaveUp)
-	if !succeeded || skip.once == "" {
-		return nil
-	}
-	err := unsupported.MarkDone(h.group.Lease(skip.lock), skip.once, interrupted)
-	switch {
-	case err == nil:
-		return nil
-	case interrupted:
-		return &cli.CodeError{Code: cli.ExitInterrupted, Err: err}
-	case errors.Is(err, client.ErrStaleToken):
-		return &cli.CodeError{Code: cli.ExitLost, Err: err}
-	case errors.Is(err, client.ErrPermissionDenied):
-		return &cli.CodeError{Code: cli.ExitForbidden, Err: err}
-	}
-	return &cli.CodeError{Code: cli.ExitUnavailable, Err: err}
 }

@@ -11,13 +11,12 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 var (
-	errWaitOver       = errors.New("--wait has elapsed")
+	errWaitOver       = fmt.Errorf("--wait has elapsed: %w", context.DeadlineExceeded)
 	errConnectTimeout = fmt.Errorf("no response within --connect-timeout: %w", context.DeadlineExceeded)
 )
 
@@ -69,35 +68,37 @@ func (w *waitClock) leaveQueue() {
 	w.cancelAfter(w.flags.conn.Timeout, errConnectTimeout)
 }
 
-// option returns the acquire option that starts the --wait timer when the request is queued. For
-// --wait 0 it returns NoWait.
-func (w *waitClock) option() client.Option {
-	if w.flags.neverWaits() {
-		return client.NoWait()
+// observe follows the calls of [client.OnWait].
+func (w *waitClock) observe(resp *pb.AcquireResponse) {
+	if resp.Position > 0 {
+		w.enterQueue()
+	} else {
+		w.leaveQueue()
 	}
-	return client.OnQueued(func(string, *pb.AcquireResponse) { w.enterQueue() })
 }
 
-// printLongWaits returns the acquire option that prints a line about a long wait, and another at
-// its grant.
-func printLongWaits(stderr io.Writer) client.Option {
-	return unsupported.OnLongWait(func(lock string, waited time.Duration, resp *pb.AcquireResponse) {
-		if resp.Lease != nil {
-			cli.PrintLine(stderr, fmt.Sprintf("lkactor: acquired %q after %s", lock, cli.ShortDuration(waited)))
-			return
+// longWait is how long a request waits before --verbose names the holder.
+const longWait = 3 * time.Second
+
+// A waitPrinter prints a line about each long wait, and another at its grant.
+type waitPrinter struct {
+	stderr  io.Writer
+	printed bool // for the current wait
+}
+
+// observe follows the calls of [client.OnWait].
+func (p *waitPrinter) observe(lock string, waited time.Duration, resp *pb.AcquireResponse) {
+	if resp.Position == 0 {
+		if p.printed && resp.Lease != nil {
+			cli.PrintLine(p.stderr, fmt.Sprintf("lkactor: acquired %q after %s", lock, cli.ShortDuration(waited)))
 		}
-		line := fmt.Sprintf("lkactor: waiting for %q at position %d", lock, resp.Position)
-		if len(resp.Holders) > 0 {
-			line += ", held by " + cli.HolderLabel(resp.Holders[0].Session)
-		}
-		if resp.HolderCount > 1 {
-			line += fmt.Sprintf(" and %d more", resp.HolderCount-1)
-		}
-		if resp.MinHold != nil {
-			line += ", " + cli.FormatMinHold(resp.MinHold)
-		}
-		cli.PrintLine(stderr, line)
-	})
+		p.printed = false
+		return
+	}
+	if !p.printed && waited >= longWait {
+		p.printed = true
+		cli.PrintLine(p.stderr, cli.WaitNotice(lock, resp))
+	}
 }
 
 // blockers describes the holders and the minimum hold in resp, each on a new line.
@@ -113,7 +114,8 @@ func blockers(resp *pb.AcquireResponse) string {
 	return text.String()
 }
 
-// acquireExit adds an exit code to an error from acquire. The caller handles interruption by a
+// acquireExit adds an exit code to the error of a job that has not started.
+// The caller handles interruption by a
 // signal.
 func (f *lockFlags) acquireExit(err error) error {
 	failure, ok := errors.AsType[*client.AcquireError](err)

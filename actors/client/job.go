@@ -1,0 +1,103 @@
+package client
+
+import (
+	"context"
+	"log/slog"
+	"time"
+)
+
+// A Job names the locks that a piece of work needs, for [Client.Run]. Every field is optional.
+type Job struct {
+	// Name labels the job in lists and errors, and need not be unique. The default is the name of
+	// the program.
+	Name string
+
+	// Locks are acquired before the work begins, each with its own options; see [Lock]. They are
+	// taken in name order, so jobs that declare all their locks never deadlock with each other.
+	// Identical claims count once, and different claims on one lock are [ErrInvalidArgument].
+	Locks []Claim
+
+	// Wait limits the time until the work begins, including the time to reach the service. It never
+	// limits the work, and starts anew if the work is repeated. Zero means no limit; to not wait at
+	// all, use [NoWait].
+	Wait time.Duration
+
+	// TTL is how long the locks stay held if this process dies or stalls, from 100 ms to 24 h. The
+	// client keeps renewing them, so TTL does not limit the work. The default is 15 s.
+	TTL time.Duration
+
+	// Metadata labels the job's session; see [Metadata].
+	Metadata map[string]string
+
+	// Logger receives the warnings about the job that no error reports, such as its tenth deadlock in
+	// a row. The default is the client's logger.
+	Logger *slog.Logger
+}
+
+// A Result describes how a job went. It is valid whether or not the job failed.
+type Result struct {
+	// Started reports whether the work was called. If the job then failed, the work may be half done.
+	Started bool
+
+	// Skipped reports whether another job had already succeeded for the value of [Once]. The error is
+	// nil then.
+	Skipped bool
+
+	// Attempts is how often the job began to acquire its locks: 1 if it was undisturbed, and 0 if it
+	// never had a session.
+	Attempts int
+
+	// Waited is the time spent waiting for the service and for locks, including the locks that the
+	// work acquired and the pauses between attempts.
+	Waited time.Duration
+
+	// CloseErr is the result of [Session.Close] for the job's session. Most callers can ignore it: a
+	// lost lease is also in the job's error, and after other failures the locks pass on within the TTL.
+	CloseErr error
+}
+
+// Run acquires the locks of job, calls work, and passes the locks on when work returns or panics.
+// The context of work is canceled when ctx is done, a lease is lost or the client is closed. work can
+// acquire further locks through its [Group], and release some early.
+//
+// Run calls work again only if work has acquired a further lock, has become a deadlock victim as a
+// result, and has returned an error. Nothing is rolled back, so such work must be safe to repeat.
+// Before the work begins, Run also starts over if its session or a lease expires.
+//
+// If the work has started, Run returns its error, which is joined with [ErrLeaseLost] if the work may
+// have been unprotected. The error matches [ErrNotRecorded] if [Once] could not record a success, and
+// [ErrDeadlock] if a victim could not begin again.
+//
+// If the work has not started, the error is nil if Once skipped it. Otherwise it matches:
+//
+//   - [ErrLocked] if a lock was busy, and [NoWait], [MaxQueue] or a deadline ended the wait;
+//   - [context.DeadlineExceeded] if job.Wait or the deadline of ctx passed, or if the service keeps
+//     taking over half of job.TTL to respond;
+//   - [context.Canceled] if ctx was canceled;
+//   - [ErrReplaced] if a higher version of [Latest] is waiting or has run;
+//   - [ErrRevoked] if an operator stopped the job;
+//   - [ErrAlreadyHeld] if ctx is that of another job's work, and that job holds the lock.
+//
+// Each call has its own session, so the service cannot detect a deadlock between nested calls. Name
+// all locks in one job instead, or use [Group.Acquire].
+func (c *Client) Run(ctx context.Context, job Job, work func(context.Context, *Group) error) (Result, error) {
+	r, err := newRunner(c, job, work)
+	if err != nil {
+		return Result{}, err
+	}
+	err = r.run(ctx)
+	return r.result, err
+}
+
+// WithLock is shorthand for [Client.Run] with one lock. It calls work at most once. ctx limits the
+// wait and the work together; to limit only the wait, or to name the job, use Run. If work releases
+// the lease, its context is canceled.
+func (c *Client) WithLock(
+	ctx context.Context, lock string, work func(context.Context, *Lease) error, opts ...Option,
+) error {
+	_, err := c.Run(ctx, Job{Locks: []Claim{Lock(lock, opts...)}}, func(ctx context.Context, g *Group) error {
+		g.setSingle()
+		return work(ctx, g.Lease(lock))
+	})
+	return err
+}
