@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -17,7 +18,6 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/internal/logtest"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -31,13 +31,13 @@ func TestAcquireWaitsInOrder(t *testing.T) {
 			err := l.Release(t.Context())
 			wantError(t, err, nil)
 		})
-		record := client.OnQueued(func(_ string, r *pb.AcquireResponse) {
+		record := client.OnWait(func(_ string, _ time.Duration, r *pb.AcquireResponse) {
 			positions = append(positions, r.Position)
 		})
 		_, err := third.Acquire(timeout(t, 2*time.Minute), "L", record)
 		wantError(t, err, context.DeadlineExceeded)
 		check(t, <-second)
-		wantEqual(t, "positions", fmt.Sprint(positions), "[2 1]")
+		wantEqual(t, "positions", fmt.Sprint(slices.Compact(positions)), "[2 1 0]")
 	})
 }
 
@@ -46,18 +46,18 @@ func TestLongWaitIsLogged(t *testing.T) {
 	const waiting = `00:03.000 level=INFO msg="waiting for a lock" session=waiter lock=L position=1 ` +
 		`reason="held by \"second\" with token 2"`
 	const acquired = `01:00.000 level=INFO msg="acquired a lock" session=waiter lock=L token=3 waited=1m0s`
-	ignoreQueue := client.OnQueued(func(string, *pb.AcquireResponse) {})
+	ignoreQueue := client.OnWait(func(string, time.Duration, *pb.AcquireResponse) {})
 	for name, test := range map[string]struct {
 		ttl, release time.Duration
 		opts         []client.Option
 		want         []string
 	}{
-		"short wait":    {release: 3*time.Second - time.Millisecond},
-		"long wait":     {release: time.Minute, want: []string{waiting, acquired}},
-		"short polls":   {ttl: 2 * time.Second, release: time.Minute, want: []string{waiting, acquired}},
-		"long polls":    {ttl: time.Hour, release: time.Minute, want: []string{waiting, acquired}},
-		"with OnQueued": {release: time.Minute, opts: []client.Option{ignoreQueue}, want: []string{waiting, acquired}},
-		"no grant":      {release: time.Hour, want: []string{waiting}},
+		"short wait":  {release: 3*time.Second - time.Millisecond},
+		"long wait":   {release: time.Minute, want: []string{waiting, acquired}},
+		"short polls": {ttl: 2 * time.Second, release: time.Minute, want: []string{waiting, acquired}},
+		"long polls":  {ttl: time.Hour, release: time.Minute, want: []string{waiting, acquired}},
+		"with OnWait": {release: time.Minute, opts: []client.Option{ignoreQueue}, want: []string{waiting, acquired}},
+		"no grant":    {release: time.Hour, want: []string{waiting}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -131,7 +131,7 @@ func TestAcquireWaitsForUnacknowledgedRelease(t *testing.T) {
 // the holder expires.
 func TestRetryThatExpiresHolderIsGranted(t *testing.T) {
 	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
-		acquire(t, open(t, c, "a"), "L", client.TTL(time.Second))
+		acquire(t, open(t, c, "a"), "L", client.ExpireAfter(time.Second))
 		expiry := time.Now().Add(time.Second)
 		var attempts atomic.Int32
 		remote := newClient(t, func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
@@ -176,7 +176,7 @@ func TestSlowResponseCountsFromSendTime(t *testing.T) {
 		wantEqual(t, "wait", time.Since(sent), latency)
 		wantEqual(t, "deadline", l.Deadline().Sub(sent), defaultTTL*999/1000)
 
-		_, err := s.Acquire(t.Context(), "M", client.TTL(time.Second), client.MinHold(time.Hour))
+		_, err := s.Acquire(t.Context(), "M", client.ExpireAfter(time.Second), client.MinHold(time.Hour))
 		wantError(t, err, client.ErrLeaseLost)
 		wantLock(t, c, "M", "")
 	})
@@ -356,7 +356,7 @@ func TestErrLockedRequiresAQueuedRequestAndADoneContext(t *testing.T) {
 
 // Each test ends after 50 s.
 func TestPollSchedule(t *testing.T) {
-	ignoreQueue := client.OnQueued(func(string, *pb.AcquireResponse) {})
+	ignoreQueue := client.OnWait(func(string, time.Duration, *pb.AcquireResponse) {})
 	noWait := client.NoWait()
 	for name, test := range map[string]struct {
 		ttl, limit time.Duration
@@ -367,7 +367,7 @@ func TestPollSchedule(t *testing.T) {
 		"a third of the TTL":        {ttl: 48 * time.Second, want: "[0s 16s 32s 48s]"},
 		"at most 20 s":              {ttl: time.Hour, want: "[0s 20s 40s]"},
 		"half of the time left":     {ttl: time.Hour, limit: 30 * time.Second, want: "[0s 15s]"},
-		"at once for OnQueued":      {ttl: time.Hour, option: ignoreQueue, want: "[0s 0s 20s 40s]"},
+		"at once for OnWait":        {ttl: time.Hour, option: ignoreQueue, want: "[0s 0s 3s 23s 43s]"},
 		"a keepalive shows a loss":  {ttl: time.Hour, loseFirst: true, want: "[0s 5s 5s 25s 45s]"},
 		"NoWait is retried earlier": {ttl: time.Hour, option: noWait, loseFirst: true, want: "[0s 2s]"},
 	} {
@@ -433,9 +433,9 @@ func TestSlowServiceStillReportsTheQueue(t *testing.T) {
 		acquire(t, open(t, c, "other"), "L")
 		spy.on("acquire", spy.delayResponse(3*time.Second)) // longer than the retry interval
 		var queued []time.Duration
-		record := client.OnQueued(func(string, *pb.AcquireResponse) { queued = append(queued, time.Since(spy.start)) })
+		record := client.OnWait(func(string, time.Duration, *pb.AcquireResponse) { queued = append(queued, time.Since(spy.start)) })
 		_, _ = open(t, spy.client, "a").Acquire(timeout(t, time.Minute), "L", record)
-		wantEqual(t, "reports", fmt.Sprint(queued), "[3s]")
+		wantEqual(t, "first report", fmt.Sprint(queued[:1]), "[3s]")
 	})
 }
 
@@ -453,7 +453,7 @@ func TestOldGrantIsConfirmedBeforeUse(t *testing.T) {
 
 func TestOptionsWithZeroHaveNoEffect(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
-		zeros := []client.Option{client.Limit(0), client.TTL(0), client.MinHold(0), client.MaxQueue(0)}
+		zeros := []client.Option{client.Limit(0), client.ExpireAfter(0), client.MinHold(0), client.MaxQueue(0)}
 		l := acquire(t, open(t, c, "a"), "L", zeros...)
 		_, hasSlot := l.Slot()
 		wantEqual(t, "has a slot", hasSlot, false)
@@ -465,17 +465,16 @@ func TestOptionsWithZeroHaveNoEffect(t *testing.T) {
 	})
 }
 
-func TestOnLongWaitReplacesTheLog(t *testing.T) {
+func TestOnWaitFollowsTheWholeWait(t *testing.T) {
 	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
 		other := acquire(t, open(t, c, "other"), "L")
 		time.AfterFunc(time.Minute, func() { _ = other.Release(t.Context()) })
 		var calls []string
-		record := unsupported.OnLongWait(func(lock string, waited time.Duration, resp *client.AcquireResponse) {
+		record := client.OnWait(func(lock string, waited time.Duration, resp *client.AcquireResponse) {
 			calls = append(calls, fmt.Sprintf("%s %v %t", lock, waited, resp.Lease != nil))
 		})
-		acquire(t, open(t, spy.client, "a"), "L", record)
-		wantEqual(t, "calls", strings.Join(calls, ", "), "L 3s false, L 1m0s true")
-		wantEqual(t, "log", spy.log.String(), "")
+		acquire(t, open(t, spy.client, "a", client.SessionTTL(time.Hour)), "L", record)
+		wantEqual(t, "calls", strings.Join(calls, ", "), "L 0s false, L 3s false, L 23s false, L 43s false, L 1m0s true")
 	})
 }
 

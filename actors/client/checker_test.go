@@ -173,10 +173,10 @@ func (c *checker) acquireFailed(s *client.Session, lock string, err error) {
 	}
 }
 
-// trackPosition returns the OnQueued callback for one acquire.
-func (c *checker) trackPosition(s *client.Session) func(string, *pb.AcquireResponse) {
+// trackPosition returns the OnWait callback for one acquire.
+func (c *checker) trackPosition(s *client.Session) func(string, time.Duration, *pb.AcquireResponse) {
 	var last uint32
-	return func(lock string, resp *pb.AcquireResponse) {
+	return func(lock string, _ time.Duration, resp *pb.AcquireResponse) {
 		if last != 0 && resp.Position > last {
 			c.mu.Lock()
 			defer c.mu.Unlock()

@@ -17,7 +17,7 @@ func TestInvalidClaimsAcquireNothing(t *testing.T) {
 	} {
 		inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 			s := open(t, c, "a")
-			_, err := s.AcquireAll(t.Context(), append(claims, client.Lock("A"))...)
+			err := run(t.Context(), c, append(claims, client.Lock("A")), nil)
 			wantError(t, err, client.ErrInvalidArgument)
 			wantMessage(t, err, `^acquire "B": .*`+want)
 			wantEqual(t, "first token of A", acquire(t, s, "A").Token(), 1)
@@ -30,8 +30,7 @@ func TestClaimCopiesItsOptions(t *testing.T) {
 		opts := []client.Option{client.Limit(2)}
 		claim := client.Lock("L", opts...)
 		opts[0] = client.NoWait()
-		g, err := open(t, c, "a").AcquireAll(t.Context(), claim)
-		check(t, err)
+		g, _ := startWork(t, c, claim)
 		wantEqual(t, "scope", g.Lease("L").Scope(), "L#0")
 	})
 }

@@ -55,7 +55,7 @@ func TestN3_CloseReportsNoLossWithoutProof(t *testing.T) {
 					return sendClose(send), nil
 				})
 				work := func(context.Context, *client.Lease) error { return nil }
-				err := c.WithLock(t.Context(), "L", work, client.TTL(time.Second))
+				err := c.WithLock(t.Context(), "L", work, client.ExpireAfter(time.Second))
 				check(t, err)
 			})
 		})
@@ -74,15 +74,16 @@ func TestN3_WorkThatEndsBeforeAGentleRevocationSucceeds(t *testing.T) {
 }
 
 // startSlowJob starts a job that holds L and needs the given time to stop.
-func startSlowJob(t *testing.T, s *client.Session, stopTime time.Duration) <-chan error {
+func startSlowJob(t *testing.T, c *client.Client, ttl, stopTime time.Duration) <-chan error {
 	result := make(chan error, 1)
 	go func() {
-		result <- s.Transact(t.Context(), func(ctx context.Context, g *client.Group) error {
+		_, err := c.Run(t.Context(), client.Job{Name: "a", TTL: ttl}, func(ctx context.Context, g *client.Group) error {
 			_, err := g.Acquire(ctx, "L")
 			<-ctx.Done()
 			time.Sleep(stopTime)
 			return err
 		})
+		result <- err
 	}()
 	synctest.Wait()
 	return result
@@ -93,8 +94,7 @@ func TestCloseWaitsForRunningFunction(t *testing.T) {
 		const stopTime = 4 * time.Second
 		closing := newClient(t, transportOf(engine).RoundTrip)
 		// The TTL is shorter than the wait, so the keepalives have to continue.
-		s := open(t, closing, "a", client.SessionTTL(time.Second))
-		result := startSlowJob(t, s, stopTime)
+		result := startSlowJob(t, closing, time.Second, stopTime)
 		next := enqueue(t, open(t, c, "b"), "L")
 		began := time.Now()
 		go func() {
@@ -110,7 +110,7 @@ func TestCloseWaitsForRunningFunction(t *testing.T) {
 func TestCloseLeavesSessionOfStuckFunctionToExpire(t *testing.T) {
 	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
 		closing := newClient(t, transportOf(engine).RoundTrip)
-		result := startSlowJob(t, open(t, closing, "a"), time.Hour)
+		result := startSlowJob(t, closing, defaultTTL, time.Hour)
 		wantMessage(t, closing.Close(), "still running")
 		wantLock(t, c, "L", "a")
 		time.Sleep(defaultTTL)
@@ -121,18 +121,17 @@ func TestCloseLeavesSessionOfStuckFunctionToExpire(t *testing.T) {
 
 func TestCloseCancelsFunctionWithoutLeases(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
-		s := open(t, c, "a")
 		wait := func(ctx context.Context, _ *client.Group) error {
 			<-ctx.Done()
 			return context.Cause(ctx)
 		}
 		go func() {
-			err := s.Transact(t.Context(), wait)
+			err := run(t.Context(), c, nil, wait)
 			wantError(t, err, client.ErrClosed)
 		}()
 		synctest.Wait()
-		check(t, s.Close())
-		wantError(t, s.Transact(t.Context(), wait), client.ErrClosed)
+		check(t, c.Close())
+		wantError(t, run(t.Context(), c, nil, wait), client.ErrClosed)
 	})
 }
 
@@ -141,7 +140,7 @@ func TestDetachedSessionLivesOnInAnotherClient(t *testing.T) {
 		first := newClient(t, transportOf(engine).RoundTrip)
 		s := open(t, first, "a")
 		l := acquire(t, s, "L")
-		unsupported.Detach(s)
+		s.Detach()
 		check(t, s.Close())
 		check(t, first.Close())
 		wantError(t, context.Cause(l.Context()), client.ErrClosed)
@@ -162,7 +161,7 @@ func TestCloseReportsRevocationThatCameAfterTheContextEnded(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		s := open(t, c, "a")
 		l := acquire(t, s, "L")
-		unsupported.Expire(l)
+		l.Expire()
 		_, err := c.Revoke(t.Context(), "L", l.Token(), true)
 		check(t, err)
 		time.Sleep(defaultTTL / 2) // a keepalive finds the lease gone
@@ -230,7 +229,7 @@ func TestClientCloseFailsPendingAndLaterCalls(t *testing.T) {
 func TestClientForgetsSessionsThatHaveEnded(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		check(t, open(t, c, "closed").Close())
-		unsupported.Detach(open(t, c, "detached"))
+		open(t, c, "detached").Detach()
 		_, err := c.RevokeSession(t.Context(), open(t, c, "revoked").ID(), true)
 		check(t, err)
 		open(t, c, "open")
@@ -265,14 +264,14 @@ func TestCloseWaitsFiveSecondsForAllFunctions(t *testing.T) {
 			l := acquire(t, s, "L")
 			for _, stopTime := range []time.Duration{time.Second, slowest} {
 				inBackground(func() error {
-					return s.Transact(t.Context(), func(ctx context.Context, _ *client.Group) error {
+					return run(t.Context(), c, nil, func(ctx context.Context, _ *client.Group) error {
 						<-ctx.Done()
 						time.Sleep(stopTime)
 						return nil
 					})
 				})
 			}
-			closed := inBackground(s.Close)
+			closed := inBackground(c.Close)
 			wantError(t, context.Cause(l.Context()), client.ErrClosed)
 			_, err := s.Acquire(t.Context(), "M")
 			wantError(t, err, client.ErrClosed)
@@ -292,7 +291,7 @@ func TestCloseReportsOnlyLossesThatTheHolderCouldNotKnow(t *testing.T) {
 		for _, l := range warned {
 			revoke(t, c, l, false)
 		}
-		unsupported.Expire(released)
+		released.Expire()
 		revoke(t, c, released, true)
 		for _, l := range warned {
 			time.Sleep(6 * time.Second) // a keepalive reveals the revocations so far
@@ -312,7 +311,7 @@ func TestCloseReportsForcedRevocationOfLeaseThatWasGivenUp(t *testing.T) {
 		withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
 			s := open(t, spy.client, "a")
 			l := acquire(t, s, "L")
-			unsupported.Expire(l)
+			l.Expire()
 			revoke(t, c, l, true)
 			if !reachable {
 				time.Sleep(defaultTTL / 2) // a keepalive finds the lease gone
@@ -365,9 +364,8 @@ func TestDetachedSessionExpiresAfterItsTTL(t *testing.T) {
 		inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 			s := open(t, c, "a")
 			acquire(t, s, "L")
-			unsupported.Detach(s)
-			wantError(t, s.Transact(t.Context(), func(context.Context, *client.Group) error { return nil }),
-				client.ErrClosed)
+			s.Detach()
+			wantError(t, <-startAcquire(t.Context(), s, "M"), client.ErrClosed)
 			leases, err := unsupported.KeepAlive(t.Context(), c, s.ID(), raised)
 			check(t, err)
 			wantEqual(t, "leases", len(leases), 1)

@@ -86,7 +86,7 @@ func TestTTLThatIsTooShortForTheDistanceIsReportedOnce(t *testing.T) {
 			for range 2 {
 				s, err := c.NewSession(t.Context(), "a", SessionTTL(test.ttl))
 				wantResult(t, err, nil)
-				s.detach()
+				s.Detach()
 			}
 			warnings := strings.Count(log.String(), "the TTL is too short")
 			if !strings.Contains(log.String(), test.want) || warnings != min(len(test.want), 1) {

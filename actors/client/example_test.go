@@ -78,23 +78,44 @@ func ExampleClient_WithLock() {
 	// Output: web-1 sends the report
 }
 
-func ExampleSession_Transact() {
+func ExampleClient_Run() {
 	c, stop := embed()
 	defer stop()
-	s, err := c.NewSession(context.Background(), "transfer")
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer s.Close()
 
-	err = s.Transact(context.Background(), func(ctx context.Context, g *client.Group) error {
-		// Jobs that discover their locks abort each other less often if only a few run at once.
-		if _, err := g.Acquire(ctx, "admission", client.Limit(8)); err != nil {
-			return err
+	job := client.Job{
+		Name: "report",
+		Locks: []client.Claim{
+			client.Lock("tables/report", client.Once("2026-12-28")),
+			client.Lock("tables/orders", client.Shared()),
+		},
+		Wait: time.Minute,
+	}
+	for range 2 {
+		result, err := c.Run(context.Background(), job, func(_ context.Context, g *client.Group) error {
+			fmt.Println("writing with token", g.Lease("tables/report").Token())
+			return nil
+		})
+		if err != nil {
+			log.Fatal(err)
 		}
+		fmt.Println("skipped:", result.Skipped)
+	}
+	// Output:
+	// writing with token 1
+	// skipped: false
+	// skipped: true
+}
+
+func ExampleGroup_Acquire() {
+	c, stop := embed()
+	defer stop()
+
+	// Jobs that discover their locks abort each other less often if only a few run at once.
+	job := client.Job{Name: "transfer", Locks: []client.Claim{client.Lock("admission", client.Limit(8))}}
+	_, err := c.Run(context.Background(), job, func(ctx context.Context, g *client.Group) error {
 		for _, account := range []string{"accounts/bob", "accounts/alice"} {
 			if _, err := g.Acquire(ctx, account); err != nil {
-				return err // after a deadlock, Transact starts over
+				return err // after a deadlock, Run starts over
 			}
 		}
 		fmt.Println("holding", len(g.Leases()), "locks")

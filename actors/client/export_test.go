@@ -1,6 +1,9 @@
 package client
 
-import "time"
+import (
+	"math"
+	"time"
+)
 
 // Stall makes it look as if the process had been stopped for d, and no timer had fired yet.
 func (s *Session) Stall(d time.Duration) {
@@ -19,3 +22,6 @@ func (c *Client) NumSessions() int {
 	defer c.mu.Unlock()
 	return len(c.sessions)
 }
+
+// NextExtension returns a channel that is closed when the deadline of l next moves.
+func NextExtension(l *Lease) <-chan struct{} { return l.nextExtensionIfBelow(math.MaxInt64) }

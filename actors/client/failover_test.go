@@ -24,7 +24,6 @@ import (
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/internal/logtest"
 	"github.com/leasekeeper/lkactor/actors/server"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
@@ -321,7 +320,7 @@ func TestOutageAndLostLeaseAreLogged(t *testing.T) {
 	}
 	check(t, srv.Close())
 	<-l.Context().Done()
-	unsupported.Detach(s)
+	s.Detach()
 	check(t, c.Close())
 	// A busy machine can stall the test itself.
 	const cause = "expired: the last keepalive succeeded at .*(connection refused|stalled)"

@@ -136,8 +136,8 @@ func (g *Group) setSingle() {
 func (g *Group) add(l *Lease) error {
 	g.session.mu.Lock()
 	defer g.session.mu.Unlock()
-	if l.lost != nil {
-		return l.lost
+	if l.ctx.Err() != nil {
+		return context.Cause(l.ctx)
 	}
 	if g.ctx.Err() != nil {
 		return context.Cause(g.ctx)

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -13,36 +12,31 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-func TestAcquireAllUsesNameOrder(t *testing.T) {
+func TestRunUsesNameOrder(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
-		s := open(t, c, "a")
-		g, err := s.AcquireAll(t.Context(), client.Lock("B"), client.Lock("A"), client.Lock("B"))
-		check(t, err)
+		g, finish := startWork(t, c, claims("B A B")...)
 		wantEqual(t, "leases", len(g.Leases()), 2)
 		wantEqual(t, "first lock", g.Leases()[0].Lock(), "A")
-		_, err = c.Revoke(t.Context(), "B", 1, false)
+		_, err := c.Revoke(t.Context(), "B", 1, false)
 		check(t, err)
 		<-g.Context().Done()
-		wantError(t, g.Release(t.Context()), client.ErrRevoked)
+		wantError(t, finish(), client.ErrRevoked)
 		wantLock(t, c, "A", "")
 		wantLock(t, c, "B", "")
 	})
 }
 
-func TestFailedAcquireAllLeavesNothing(t *testing.T) {
+func TestFailedRunLeavesNothing(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		acquire(t, open(t, c, "other"), "B")
-		s := open(t, c, "a")
 		for want, opt := range map[error]client.Option{
 			client.ErrLocked:         client.NoWait(),
-			client.ErrLeaseLost:      client.TTL(time.Second), // A expires during the wait for B
-			context.DeadlineExceeded: client.TTL(time.Hour),
+			context.DeadlineExceeded: client.ExpireAfter(time.Second), // A keeps expiring during the wait for B
 		} {
-			_, err := s.AcquireAll(timeout(t, time.Minute), claims("A B", opt, client.MinHold(time.Hour))...)
+			err := run(timeout(t, time.Minute), c, claims("A B", opt, client.MinHold(time.Hour)), nil)
 			wantError(t, err, want)
 			wantLock(t, c, "A", "")
 			wantLock(t, c, "B", "other")
@@ -50,14 +44,14 @@ func TestFailedAcquireAllLeavesNothing(t *testing.T) {
 	})
 }
 
-func TestTransactRetriesVictim(t *testing.T) {
+func TestRunRetriesVictim(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		var attempts [2]int
 		var wg sync.WaitGroup
 		for i, locks := range [][]string{{"A", "B"}, {"B", "A"}} {
-			s := open(t, c, "job")
+			synctest.Wait() // so that the second job is the younger one
 			wg.Go(func() {
-				err := s.TransactAndClose(t.Context(), func(ctx context.Context, g *client.Group) error {
+				err := run(t.Context(), c, nil, func(ctx context.Context, g *client.Group) error {
 					attempts[i]++
 					for _, lock := range locks {
 						if _, err := g.Acquire(ctx, lock); err != nil {
@@ -82,7 +76,7 @@ func TestRepeatedVictimBacksOffLonger(t *testing.T) {
 		older := open(t, c, "older")
 		acquire(t, older, "A")
 		var starts []time.Time
-		err := open(t, c, "victim").Transact(t.Context(), func(ctx context.Context, g *client.Group) error {
+		err := run(t.Context(), c, nil, func(ctx context.Context, g *client.Group) error {
 			starts = append(starts, time.Now())
 			if len(starts) > deadlocks {
 				return nil
@@ -108,11 +102,10 @@ func TestRepeatedVictimBacksOffLonger(t *testing.T) {
 	})
 }
 
-func TestTransactDoesNotRetryDeadlockOfOtherSession(t *testing.T) {
+func TestRunDoesNotRetryDeadlockOfOtherSession(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		attempts := 0
-		s := open(t, c, "a")
-		err := s.Transact(timeout(t, time.Minute), func(context.Context, *client.Group) error {
+		err := run(timeout(t, time.Minute), c, nil, func(context.Context, *client.Group) error {
 			attempts++
 			return client.ErrDeadlock
 		})
@@ -128,8 +121,7 @@ func TestPanicReleasesLocks(t *testing.T) {
 			wantLock(t, c, "A", "")
 			wantLock(t, c, "B", "")
 		}()
-		s := open(t, c, "a")
-		err := s.Transact(t.Context(), func(ctx context.Context, g *client.Group) error {
+		err := run(t.Context(), c, nil, func(ctx context.Context, g *client.Group) error {
 			_, err := g.Acquire(ctx, "A")
 			check(t, err)
 			return c.WithLock(ctx, "B", func(context.Context, *client.Lease) error { panic("bug") })
@@ -143,7 +135,7 @@ func TestWithLockReportsLoss(t *testing.T) {
 		err := c.WithLock(t.Context(), "L", func(ctx context.Context, _ *client.Lease) error {
 			<-ctx.Done()
 			return io.EOF
-		}, client.TTL(time.Second))
+		}, client.ExpireAfter(time.Second))
 		wantError(t, err, io.EOF, client.ErrLeaseLost)
 		for s := range c.Sessions(t.Context(), "") {
 			t.Errorf("session was not closed: %v", s)
@@ -191,7 +183,7 @@ func TestWithLockStopsAfterRevocation(t *testing.T) {
 	})
 }
 
-func TestTransactRetriesWhenRenewSeesDeadlockFirst(t *testing.T) {
+func TestRunRetriesWhenRenewSeesDeadlockFirst(t *testing.T) {
 	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
 		older := open(t, c, "older")
 		acquire(t, older, "B")
@@ -204,9 +196,8 @@ func TestTransactRetriesWhenRenewSeesDeadlockFirst(t *testing.T) {
 			}
 			return resp, err
 		})
-		victim := open(t, remote, "victim")
 		calls := 0
-		err := victim.Transact(t.Context(), func(ctx context.Context, g *client.Group) (err error) {
+		err := run(t.Context(), remote, nil, func(ctx context.Context, g *client.Group) (err error) {
 			calls++
 			if calls > 1 {
 				return nil
@@ -232,7 +223,7 @@ func TestRenewReportsRevocationWithoutKeepAlives(t *testing.T) {
 			return transportOf(engine).RoundTrip(ctx, req)
 		})
 		holder := open(t, remote, "holder", client.SessionTTL(time.Hour))
-		l := acquire(t, holder, "L", client.TTL(time.Hour))
+		l := acquire(t, holder, "L", client.ExpireAfter(time.Hour))
 		revoke := &pb.RevokeRequest{Lock: "L", Token: int64(l.Token())}
 		_, err := transportOf(engine).RoundTrip(t.Context(), &pb.Request{Op: &pb.Request_Revoke{Revoke: revoke}})
 		check(t, err)
@@ -243,7 +234,7 @@ func TestRenewReportsRevocationWithoutKeepAlives(t *testing.T) {
 	})
 }
 
-func TestAcquireAllStartsOverAfterDeadlock(t *testing.T) {
+func TestRunStartsOverAfterDeadlock(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		older := open(t, c, "older")
 		acquire(t, older, "B")
@@ -252,61 +243,28 @@ func TestAcquireAllStartsOverAfterDeadlock(t *testing.T) {
 			wantError(t, err, nil)
 			wantError(t, older.Close(), nil)
 		})
-		s := open(t, c, "victim")
-		g, err := s.AcquireAll(t.Context(), client.Lock("A"), client.Lock("B"))
-		check(t, err)
+		g, _ := startWork(t, c, claims("A B")...)
 		wantEqual(t, "token of A", g.Lease("A").Token(), 3)
 		wantEqual(t, "token of B", g.Lease("B").Token(), 2)
 		wantEqual(t, "lease on C", g.Lease("C"), nil)
 	})
 }
 
-func TestAcquireAllReportsDeadlockOfEarlierLease(t *testing.T) {
-	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
-		older := open(t, c, "older")
-		victim := open(t, c, "victim")
-		acquire(t, older, "B")
-		acquire(t, victim, "C")
-		enqueue(t, older, "C")
-		_, err := victim.AcquireAll(timeout(t, time.Minute), client.Lock("A"), client.Lock("B"))
-		wantError(t, err, client.ErrDeadlock)
-		wantLock(t, c, "A", "")
-	})
-}
-
-func TestAcquireAllStopsWithContextOfOtherVictim(t *testing.T) {
+func TestRunStopsWithContextOfOtherVictim(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		ctx, cancel := context.WithCancelCause(t.Context())
 		cancel(client.ErrDeadlock)
-		s := open(t, c, "a")
-		_, err := s.AcquireAll(ctx, client.Lock("A"))
+		err := run(ctx, c, claims("A"), nil)
 		wantError(t, err, context.Canceled)
 	})
-}
-
-// claims returns a claim with the given options for each word of locks.
-func claims(locks string, opts ...client.Option) []client.Claim {
-	var claims []client.Claim
-	for lock := range strings.FieldsSeq(locks) {
-		claims = append(claims, client.Lock(lock, opts...))
-	}
-	return claims
-}
-
-func acquireAll(t *testing.T, s *client.Session, locks string, opts ...client.Option) *client.Group {
-	t.Helper()
-	g, err := s.AcquireAll(t.Context(), claims(locks, opts...)...)
-	check(t, err)
-	return g
 }
 
 func TestGroupSharesNoSliceWithItsCaller(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		locks := claims("B A B")
-		g, err := open(t, c, "a").AcquireAll(t.Context(), locks...)
-		check(t, err)
+		g, _ := startWork(t, c, locks...)
 		for i, want := range []string{"B", "A", "B"} {
-			_, err := open(t, c, "b").AcquireAll(timeout(t, time.Second), locks[i])
+			err := run(timeout(t, time.Second), c, locks[i:i+1], nil)
 			wantMessage(t, err, `^acquire "`+want)
 		}
 		slices.Reverse(g.Leases())
@@ -314,25 +272,25 @@ func TestGroupSharesNoSliceWithItsCaller(t *testing.T) {
 	})
 }
 
-func TestGroupStopsAllLeasesAndReleasesInReverse(t *testing.T) {
+func TestAbandonStopsAllLeasesAndReleasesInReverse(t *testing.T) {
 	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
-		g := acquireAll(t, open(t, spy.client, "a"), "A B C", client.MinHold(time.Hour))
+		g, _ := startWork(t, spy.client, claims("A B C", client.MinHold(time.Hour))...)
 		spy.on("release", func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
 			wantError(t, g.Lease("A").Context().Err(), context.Canceled)
 			return transportOf(spy.engine).RoundTrip(ctx, req)
 		})
-		check(t, g.Release(t.Context()))
+		check(t, g.Abandon(t.Context()))
 		wantEndings(t, c, "C CAUSE_RELEASED", "B CAUSE_RELEASED", "A CAUSE_RELEASED")
-		wantLock(t, c, "A", "(min hold)")
+		wantLock(t, c, "A", "")
 		wantOtherError(t, context.Cause(g.Context()), client.ErrLeaseLost)
 	})
 }
 
 func TestGroupReportsEveryLoss(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
-		g := acquireAll(t, open(t, c, "a"), "A B C", client.MinHold(time.Hour))
-		unsupported.Expire(g.Lease("C"))
-		unsupported.Expire(g.Lease("A"))
+		g, _ := startWork(t, c, claims("A B C", client.MinHold(time.Hour))...)
+		g.Lease("C").Expire()
+		g.Lease("A").Expire()
 		wantEqual(t, "cause", context.Cause(g.Context()), context.Cause(g.Lease("C").Context()))
 		wantMessage(t, g.Abandon(t.Context()), `^lock "C".*\nlock "A".*$`)
 		for _, l := range g.Leases() {
@@ -343,13 +301,13 @@ func TestGroupReportsEveryLoss(t *testing.T) {
 
 func TestCanceledGroupAcquiresNothing(t *testing.T) {
 	for name, cancel := range map[string]func(*client.Group){
-		"release of the group": func(g *client.Group) { _ = g.Release(context.Background()) },
-		"loss":                 func(g *client.Group) { unsupported.Expire(g.Lease("A")) },
+		"Abandon": func(g *client.Group) { _ = g.Abandon(context.Background()) },
+		"loss":    func(g *client.Group) { g.Lease("A").Expire() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 				acquire(t, open(t, c, "other"), "busy")
-				g := acquireAll(t, open(t, c, "a"), "A")
+				g, _ := startWork(t, c, claims("A")...)
 				time.AfterFunc(time.Minute, func() { cancel(g) })
 				for _, lock := range []string{"busy", "free"} {
 					_, err := g.Acquire(timeout(t, time.Hour), lock)
@@ -365,11 +323,11 @@ func TestCanceledGroupAcquiresNothing(t *testing.T) {
 
 func TestGrantForACanceledGroupIsAbandoned(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
-		acquire(t, open(t, c, "other"), "L", client.TTL(time.Minute))
-		g := acquireAll(t, open(t, c, "a"), "")
-		releaseAtGrant := unsupported.OnLongWait(func(_ string, _ time.Duration, resp *client.AcquireResponse) {
+		acquire(t, open(t, c, "other"), "L", client.ExpireAfter(time.Minute))
+		g, _ := startWork(t, c)
+		releaseAtGrant := client.OnWait(func(_ string, _ time.Duration, resp *client.AcquireResponse) {
 			if resp.Lease != nil {
-				check(t, g.Release(t.Context()))
+				check(t, g.Abandon(t.Context()))
 			}
 		})
 		_, err := g.Acquire(t.Context(), "L", client.MinHold(time.Hour), releaseAtGrant)
@@ -381,8 +339,11 @@ func TestGrantForACanceledGroupIsAbandoned(t *testing.T) {
 
 func TestDeadlockCancelsAGroupWithoutLeases(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
-		victim, _ := aboutToDeadlock(t, c, c)
-		g := acquireAll(t, victim, "")
+		older := open(t, c, "older")
+		acquire(t, older, "A")
+		g, _ := startWork(t, c)
+		acquire(t, g.Session(), "B") // outside the group
+		enqueue(t, older, "B")
 		_, err := g.Acquire(t.Context(), "A", client.NoWait())
 		wantError(t, err, client.ErrLocked)
 		check(t, g.Context().Err())
@@ -392,16 +353,16 @@ func TestDeadlockCancelsAGroupWithoutLeases(t *testing.T) {
 	})
 }
 
-func TestGroupRefusesALeaseThatIsLostAtItsGrant(t *testing.T) {
+func TestGroupRefusesALeaseThatIsStoppedAtItsGrant(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
-		acquire(t, open(t, c, "other"), "L", client.TTL(time.Minute))
-		s := open(t, c, "a")
-		detachAtGrant := unsupported.OnLongWait(func(_ string, _ time.Duration, resp *client.AcquireResponse) {
+		acquire(t, open(t, c, "other"), "L", client.ExpireAfter(time.Minute))
+		g, _ := startWork(t, c)
+		detachAtGrant := client.OnWait(func(_ string, _ time.Duration, resp *client.AcquireResponse) {
 			if resp.Lease != nil {
-				unsupported.Detach(s)
+				g.Session().Detach()
 			}
 		})
-		_, err := s.AcquireAll(t.Context(), client.Lock("L", detachAtGrant))
-		wantError(t, err, client.ErrLeaseLost)
+		_, err := g.Acquire(t.Context(), "L", detachAtGrant)
+		wantMessage(t, err, "session detached")
 	})
 }

@@ -214,7 +214,7 @@ func enqueue(t testing.TB, s *client.Session, lock string) <-chan error {
 	queued, signal := context.WithCancel(ctx)
 	go func() {
 		defer signal()
-		_, err := s.Acquire(ctx, lock, client.OnQueued(func(string, *pb.AcquireResponse) { signal() }))
+		_, err := s.Acquire(ctx, lock, client.OnWait(func(string, time.Duration, *pb.AcquireResponse) { signal() }))
 		result <- err
 	}()
 	<-queued.Done()
@@ -277,4 +277,55 @@ func wantEndings(t *testing.T, c *client.Client, want ...string) {
 	if !slices.Equal(got, want) {
 		t.Errorf("leases ended as %q, want %q", got, want)
 	}
+}
+
+// claims returns a claim with the given options for each word of locks.
+func claims(locks string, opts ...client.Option) []client.Claim {
+	var claims []client.Claim
+	for lock := range strings.FieldsSeq(locks) {
+		claims = append(claims, client.Lock(lock, opts...))
+	}
+	return claims
+}
+
+// run runs a job that is named "a", and returns only its error.
+func run(ctx context.Context, c *client.Client, locks []client.Claim, work func(context.Context, *client.Group) error) error {
+	_, err := c.Run(ctx, client.Job{Name: "a", Locks: locks}, work)
+	return err
+}
+
+func noWork(context.Context, *client.Group) error { return nil }
+
+// startWork runs a job that is named "a", and returns once its work has begun. The work lasts until
+// the test ends or calls finish, which returns the job's error.
+func startWork(t *testing.T, c *client.Client, locks ...client.Claim) (g *client.Group, finish func() error) {
+	t.Helper()
+	working, stop := context.WithCancel(t.Context())
+	groups := make(chan *client.Group)
+	result := make(chan error, 1)
+	go func() {
+		defer stop()
+		result <- run(t.Context(), c, locks, func(_ context.Context, g *client.Group) error {
+			groups <- g
+			<-working.Done()
+			return nil
+		})
+	}()
+	select {
+	case g = <-groups:
+	case err := <-result:
+		t.Fatal("the work did not start:", err)
+	}
+	return g, func() error {
+		stop()
+		return <-result
+	}
+}
+
+// startGroupAcquire is like startAcquire for a group.
+func startGroupAcquire(ctx context.Context, g *client.Group, lock string) <-chan error {
+	return inBackground(func() error {
+		_, err := g.Acquire(ctx, lock)
+		return err
+	})
 }

@@ -76,7 +76,7 @@ func TestOneFaultyMember(t *testing.T) {
 		cfg.Endpoints = append([]string{"127.0.0.1:1", listen(t).Addr().String()}, cfg.Endpoints...)
 		fresh := dialConfig(t, cfg)
 		check(t, fresh.Write(ctx, l.Lock(), "k", "as the first call", l.Token()))
-		extended := unsupported.NextExtension(l)
+		extended := client.NextExtension(l)
 		eventually(t, "a keepalive", func() bool { return isClosed(extended) })
 		check(t, idle.Write(ctx, l.Lock(), "k", "after a long silence", l.Token()))
 		check(t, l.Release(ctx))
@@ -129,7 +129,7 @@ func TestStuckBatchDoesNotBlockOtherRequests(t *testing.T) {
 		go c.Write(ctx, "L", "k", "v", l.Token())
 		batch = <-stuck
 	}
-	extended := unsupported.NextExtension(l)
+	extended := client.NextExtension(l)
 	eventually(t, "a keepalive", func() bool { return isClosed(extended) })
 	check(t, l.Release(t.Context()))
 	check(t, batch.Err())

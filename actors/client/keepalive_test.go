@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -101,7 +100,7 @@ func TestExpiryDoesNotBlameEarlierProblems(t *testing.T) {
 		s.Stall(4 * time.Second)
 		spy.next("keep_alive", refuse(pb.Reason_REASON_PERMISSION_DENIED))
 		time.Sleep(time.Minute)
-		unsupported.Expire(first)
+		first.Expire()
 		wantMessage(t, context.Cause(first.Context()), "expired: it was not extended in time$")
 		spy.on("keep_alive", loseRequest)
 		<-second.Context().Done()
@@ -125,7 +124,7 @@ func TestExpiryNamesBothAStallAndARejection(t *testing.T) {
 func TestExpiryBlamesKeepAlivesBeforeOwnTTL(t *testing.T) {
 	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
 		spy.on("keep_alive", loseRequest)
-		l := acquire(t, open(t, spy.client, "a"), "L", client.TTL(time.Hour))
+		l := acquire(t, open(t, spy.client, "a"), "L", client.ExpireAfter(time.Hour))
 		<-l.Context().Done()
 		wantMessage(t, context.Cause(l.Context()), "the later ones failed: no response$")
 	})
@@ -136,7 +135,7 @@ func TestOldKeepAliveResponseDoesNotAffectLaterGrant(t *testing.T) {
 	t.Run("the request was queued", func(t *testing.T) {
 		withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
 			spy.next("keep_alive", spy.delayResponse(1500*time.Millisecond))
-			acquire(t, open(t, c, "other"), "L", client.TTL(6*time.Second))
+			acquire(t, open(t, c, "other"), "L", client.ExpireAfter(6*time.Second))
 			l := acquire(t, open(t, spy.client, "a"), "L")
 			time.Sleep(2 * time.Second)
 			check(t, context.Cause(l.Context()))

@@ -8,14 +8,13 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 func TestKeepAliveExtendsLease(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		l := acquire(t, open(t, c, "a"), "L")
-		extended := unsupported.NextExtension(l)
+		extended := client.NextExtension(l)
 		before := l.Deadline()
 		<-extended
 		wantEqual(t, "extension", l.Deadline().Sub(before), defaultTTL/3)
@@ -32,9 +31,9 @@ func TestShortLeaseAfterLongLeaseExpiresOnTime(t *testing.T) {
 	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
 		link, remote := newLink(t, transportOf(engine))
 		s := open(t, remote, "a", client.SessionTTL(time.Hour))
-		earlier := acquire(t, s, "L", client.TTL(time.Hour))
+		earlier := acquire(t, s, "L", client.ExpireAfter(time.Hour))
 		check(t, earlier.Release(t.Context()))
-		l := acquire(t, s, "L", client.TTL(time.Second))
+		l := acquire(t, s, "L", client.ExpireAfter(time.Second))
 		start := time.Now()
 		link.dropRequests.Store(true)
 		acquire(t, open(t, c, "b"), "L")
@@ -47,7 +46,7 @@ func TestRenewDuringAnotherAcquire(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		acquire(t, open(t, c, "other"), "B")
 		s := open(t, c, "a")
-		l := acquire(t, s, "A", client.TTL(time.Second))
+		l := acquire(t, s, "A", client.ExpireAfter(time.Second))
 		enqueue(t, s, "B")
 		for range 10 {
 			time.Sleep(time.Second / 2)
@@ -119,9 +118,8 @@ func TestOnlyFirstReleaseOrAbandonCounts(t *testing.T) {
 		check(t, l.Abandon(t.Context()))
 		wantLock(t, c, "done", "(min hold)")
 
-		g, err := s.AcquireAll(t.Context(), client.Lock("group", client.MinHold(time.Hour)))
-		check(t, err)
-		check(t, g.Release(t.Context()))
+		g, finish := startWork(t, c, client.Lock("group", client.MinHold(time.Hour)))
+		check(t, finish())
 		check(t, g.Abandon(t.Context()))
 		wantLock(t, c, "group", "(min hold)")
 
@@ -150,9 +148,9 @@ func TestExpiryNamesItsCause(t *testing.T) {
 		})
 	}
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
-		l := acquire(t, open(t, c, "a"), "L", client.TTL(time.Minute))
+		l := acquire(t, open(t, c, "a"), "L", client.ExpireAfter(time.Minute))
 		<-l.Context().Done()
-		wantMessage(t, context.Cause(l.Context()), "expired: its own TTL passed")
+		wantMessage(t, context.Cause(l.Context()), "expired: the time of ExpireAfter passed")
 	})
 }
 
@@ -164,8 +162,8 @@ func TestExpireExplainsAGapThatHasEnded(t *testing.T) {
 		link.dropRequests.Store(true)
 		time.Sleep(10 * time.Second)
 		link.dropRequests.Store(false)
-		<-unsupported.NextExtension(l)
-		unsupported.Expire(l)
+		<-client.NextExtension(l)
+		l.Expire()
 		wantMessage(t, context.Cause(l.Context()), "expired: .* the later ones failed: no response")
 		wantLock(t, c, "L", "a")
 		check(t, s.Close())
@@ -177,7 +175,7 @@ func TestCloseRecordsOnlyTimedOutLeasesAsExpired(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		s := open(t, c, "a")
 		acquire(t, s, "intact")
-		l := acquire(t, s, "short", client.TTL(time.Second))
+		l := acquire(t, s, "short", client.ExpireAfter(time.Second))
 		<-l.Context().Done()
 		check(t, s.Close())
 		wantEndings(t, c, "short CAUSE_EXPIRED", "intact CAUSE_SESSION_CLOSED")
@@ -192,10 +190,9 @@ func TestStallIsNoticedBeforeTimersFire(t *testing.T) {
 		s.Stall(time.Minute)
 		wantMessage(t, l.Release(t.Context()), want)
 
-		s = open(t, c, "b")
-		err := s.TransactAndClose(t.Context(), func(ctx context.Context, g *client.Group) error {
+		err := run(t.Context(), c, nil, func(ctx context.Context, g *client.Group) error {
 			_, err := g.Acquire(ctx, "B")
-			s.Stall(time.Minute)
+			g.Session().Stall(time.Minute)
 			return err
 		})
 		wantMessage(t, err, want)
@@ -220,7 +217,7 @@ func TestMarginIsATwentiethOfAShortLease(t *testing.T) {
 			withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
 				spy.on("keep_alive", loseRequest)
 				s := open(t, spy.client, "a", client.SessionTTL(test.session))
-				l := acquire(t, s, "L", client.TTL(test.lease))
+				l := acquire(t, s, "L", client.ExpireAfter(test.lease))
 				<-l.Context().Done()
 				wantEqual(t, "margin", time.Until(l.Deadline()), 100*time.Millisecond)
 			})
@@ -232,7 +229,7 @@ func TestDeadlineStaysOnceTheContextIsCanceled(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		l := acquire(t, open(t, c, "a"), "L")
 		deadline := l.Deadline()
-		unsupported.Expire(l)
+		l.Expire()
 		acquire(t, open(t, c, "b"), "L") // although the keepalives continue
 		wantEqual(t, "deadline", l.Deadline(), deadline)
 		wantEqual(t, "delay of the next grant", time.Since(deadline), 0)
@@ -242,8 +239,8 @@ func TestDeadlineStaysOnceTheContextIsCanceled(t *testing.T) {
 func TestExtendedWakesEveryCallerOnlyForALaterDeadline(t *testing.T) {
 	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
 		s := open(t, spy.client, "a", client.SessionTTL(time.Hour))
-		l := acquire(t, s, "L", client.TTL(10*time.Second))
-		first, second := unsupported.NextExtension(l), unsupported.NextExtension(l)
+		l := acquire(t, s, "L", client.ExpireAfter(10*time.Second))
+		first, second := client.NextExtension(l), client.NextExtension(l)
 		check(t, l.Renew(t.Context(), time.Second))
 		wantEqual(t, "closed without an extension", isClosed(first), false)
 
@@ -255,13 +252,13 @@ func TestExtendedWakesEveryCallerOnlyForALaterDeadline(t *testing.T) {
 		wantEqual(t, "both closed", isClosed(first) && isClosed(second), true)
 		time.Sleep(time.Second)
 		wantEqual(t, "deadline", l.Deadline().Sub(spy.start), 105900*time.Millisecond)
-		wantEqual(t, "the next channel is closed", isClosed(unsupported.NextExtension(l)), false)
+		wantEqual(t, "the next channel is closed", isClosed(client.NextExtension(l)), false)
 	})
 }
 
 func TestRenewWithoutResponse(t *testing.T) {
 	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
-		l := acquire(t, open(t, spy.client, "a"), "L", client.TTL(10*time.Second))
+		l := acquire(t, open(t, spy.client, "a"), "L", client.ExpireAfter(10*time.Second))
 		spy.on("renew", loseRequest)
 		err := l.Renew(timeout(t, time.Second), time.Minute)
 		wantMessage(t, err, `^renew "L": context deadline exceeded$`)
@@ -276,7 +273,7 @@ func TestRenewWithoutResponse(t *testing.T) {
 
 func TestRenewWaitsBrieflyForTheCauseOfARevocation(t *testing.T) {
 	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
-		l := acquire(t, open(t, spy.client, "a", client.SessionTTL(time.Hour)), "L", client.TTL(time.Hour))
+		l := acquire(t, open(t, spy.client, "a", client.SessionTTL(time.Hour)), "L", client.ExpireAfter(time.Hour))
 		revoke(t, c, l, false)
 		spy.on("keep_alive", loseRequest)
 		took := elapsed(func() { wantError(t, l.Renew(t.Context(), time.Hour), client.ErrRevoked) })
@@ -293,7 +290,7 @@ func TestReleaseIsNoLoss(t *testing.T) {
 			return transportOf(spy.engine).RoundTrip(ctx, req)
 		})
 		check(t, l.Release(t.Context()))
-		unsupported.Expire(l)
+		l.Expire()
 		time.Sleep(time.Minute)
 		check(t, s.Close())
 		wantOtherError(t, context.Cause(l.Context()), client.ErrLeaseLost)
@@ -317,7 +314,7 @@ func TestFailedReleaseContinuesInBackground(t *testing.T) {
 		wantLock(t, c, "canceled", "")
 
 		lost := acquire(t, s, "lost")
-		unsupported.Expire(lost)
+		lost.Expire()
 		for range 2 {
 			wantError(t, lost.Release(canceledContext()), client.ErrLeaseLost)
 		}
@@ -336,7 +333,7 @@ func TestReleaseWithTheContextOfTheWorkWaitsALimitedTime(t *testing.T) {
 
 func TestAbandonClearsTheMinHoldOfAnEndedLease(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
-		l := acquire(t, open(t, c, "a"), "L", client.TTL(time.Second), client.MinHold(time.Hour))
+		l := acquire(t, open(t, c, "a"), "L", client.ExpireAfter(time.Second), client.MinHold(time.Hour))
 		time.Sleep(time.Minute)
 		wantLock(t, c, "L", "(min hold)")
 		wantError(t, l.Abandon(t.Context()), client.ErrLeaseLost)
@@ -385,8 +382,8 @@ func TestLeaseThatEndsDuringAStallWasNotRevoked(t *testing.T) {
 // The remaining time in a grant counts from the start of the poll.
 func TestWaitDoesNotWidenTheMargin(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
-		acquire(t, open(t, c, "other"), "L", client.TTL(4*time.Second))
-		l := acquire(t, open(t, c, "a"), "L", client.TTL(2*time.Second))
+		acquire(t, open(t, c, "other"), "L", client.ExpireAfter(4*time.Second))
+		l := acquire(t, open(t, c, "a"), "L", client.ExpireAfter(2*time.Second))
 		<-l.Context().Done()
 		wantEqual(t, "margin", time.Until(l.Deadline()), 100*time.Millisecond)
 	})
@@ -395,7 +392,7 @@ func TestWaitDoesNotWidenTheMargin(t *testing.T) {
 func TestReleaseOfAnEndedLeaseSendsNothing(t *testing.T) {
 	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
 		s := open(t, spy.client, "a")
-		expired := acquire(t, s, "A", client.TTL(time.Second))
+		expired := acquire(t, s, "A", client.ExpireAfter(time.Second))
 		revoked := acquire(t, s, "B")
 		revoke(t, c, revoked, true)
 		time.Sleep(2 * time.Second)
@@ -418,7 +415,7 @@ func TestRevokedLeaseIsNotRecordedAsExpired(t *testing.T) {
 		l := acquire(t, open(t, spy.client, "a"), "L")
 		revoke(t, c, l, false)
 		<-l.Context().Done()
-		unsupported.Expire(l)
+		l.Expire()
 		wantError(t, l.Release(t.Context()), client.ErrRevoked)
 		requests, _ := spy.sent("release")
 		wantEqual(t, "expired", requests[0].GetRelease().Expired, false)

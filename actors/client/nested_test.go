@@ -35,7 +35,7 @@ func TestNestedWithLockFailsAtOnce(t *testing.T) {
 
 func TestNestedCallWaitsForOtherHolders(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
-		acquire(t, open(t, c, "other"), "B", client.TTL(time.Minute))
+		acquire(t, open(t, c, "other"), "B", client.ExpireAfter(time.Minute))
 		err := c.WithLock(t.Context(), "A", func(ctx context.Context, _ *client.Lease) error {
 			sameLockErr := c.WithLock(ctx, "A", doNothing, client.Shared())
 			otherLockErr := c.WithLock(ctx, "B", doNothing)
@@ -59,20 +59,16 @@ func TestParentProcessIsFoundAmongManyHolders(t *testing.T) {
 	})
 }
 
-func TestAcquireAllRemembersEnclosingSessions(t *testing.T) {
+func TestRunRemembersEnclosingSessions(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		err := c.WithLock(t.Context(), "A", func(ctx context.Context, _ *client.Lease) error {
-			waitCtx, stopWaiting := context.WithCancel(ctx)
-			g, err := open(t, c, "inner").AcquireAll(waitCtx, client.Lock("B"))
-			stopWaiting()
-			check(t, err)
-			check(t, g.Context().Err()) // the context of AcquireAll limits only the wait
-
-			ctx, cancel := context.WithTimeout(g.Context(), time.Hour)
-			defer cancel()
-			wantError(t, c.WithLock(ctx, "A", doNothing), client.ErrAlreadyHeld)
-			wantError(t, c.WithLock(ctx, "B", doNothing), client.ErrAlreadyHeld)
-			return nil
+			return run(ctx, c, claims("B"), func(ctx context.Context, _ *client.Group) error {
+				ctx, cancel := context.WithTimeout(ctx, time.Hour)
+				defer cancel()
+				wantError(t, c.WithLock(ctx, "A", doNothing), client.ErrAlreadyHeld)
+				wantError(t, c.WithLock(ctx, "B", doNothing), client.ErrAlreadyHeld)
+				return nil
+			})
 		})
 		check(t, err)
 	})
@@ -80,7 +76,7 @@ func TestAcquireAllRemembersEnclosingSessions(t *testing.T) {
 
 func TestSessionDoesNotEncloseItself(t *testing.T) {
 	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
-		acquire(t, open(t, c, "other"), "B", client.TTL(time.Second))
+		acquire(t, open(t, c, "other"), "B", client.ExpireAfter(time.Second))
 		s := open(t, spy.client, "a")
 		_, err := s.Acquire(acquire(t, s, "A").Context(), "B")
 		check(t, err)

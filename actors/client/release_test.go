@@ -10,7 +10,6 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
 )
 
 func TestReleasedLeaseLeavesItsGroup(t *testing.T) {
@@ -20,7 +19,7 @@ func TestReleasedLeaseLeavesItsGroup(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
-				g := acquireAll(t, open(t, c, "a"), "A B", client.TTL(time.Minute))
+				g, finish := startWork(t, c, claims("A B", client.ExpireAfter(time.Minute))...)
 				a := g.Lease("A")
 				check(t, g.Lease("B").Renew(t.Context(), time.Hour))
 				check(t, release(a, a.Context()))
@@ -33,8 +32,8 @@ func TestReleasedLeaseLeavesItsGroup(t *testing.T) {
 				check(t, g.Context().Err())
 				check(t, g.Lease("B").Context().Err())
 				wantLock(t, c, "B", "a")
-				check(t, g.Release(t.Context()))
-				wantEndings(t, c, "A CAUSE_RELEASED", "B CAUSE_RELEASED")
+				check(t, finish())
+				wantEndings(t, c, "A CAUSE_RELEASED", "B CAUSE_SESSION_CLOSED")
 			})
 		})
 	}
@@ -43,8 +42,8 @@ func TestReleasedLeaseLeavesItsGroup(t *testing.T) {
 func TestReleaseDoesNotInterruptAWaitOfTheGroup(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		busy := acquire(t, open(t, c, "other"), "B")
-		g := acquireAll(t, open(t, c, "a"), "A")
-		result := inBackground(func() error { return g.AcquireAll(t.Context(), client.Lock("B")) })
+		g, _ := startWork(t, c, claims("A")...)
+		result := startGroupAcquire(t.Context(), g, "B")
 		check(t, g.Lease("A").Release(t.Context()))
 		wantLock(t, c, "B", "other <a")
 		check(t, busy.Release(t.Context()))
@@ -53,33 +52,28 @@ func TestReleaseDoesNotInterruptAWaitOfTheGroup(t *testing.T) {
 }
 
 func TestReaderReleasesAndBecomesAWriter(t *testing.T) {
-	for name, transact := range transactions {
-		t.Run(name, func(t *testing.T) {
-			withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
-				s := open(t, spy.client, "a")
-				check(t, transact(s, t.Context(), func(ctx context.Context, g *client.Group) error {
-					read, err := g.Acquire(ctx, "L", client.Shared())
-					check(t, err)
-					_, err = g.Acquire(ctx, "L")
-					wantError(t, err, client.ErrAlreadyHeld)
+	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
+		check(t, run(t.Context(), spy.client, nil, func(ctx context.Context, g *client.Group) error {
+			read, err := g.Acquire(ctx, "L", client.Shared())
+			check(t, err)
+			_, err = g.Acquire(ctx, "L")
+			wantError(t, err, client.ErrAlreadyHeld)
 
-					// The next acquire must not overtake a release in the background.
-					spy.next("release", loseRequest, loseRequest)
-					wantError(t, read.Release(timeout(t, time.Second)), context.DeadlineExceeded)
-					write, err := g.Acquire(ctx, "L")
-					check(t, err)
-					wantEqual(t, "token", write.Token(), 2)
-					wantEqual(t, "lease of the group", g.Lease("L"), write)
+			// The next acquire must not overtake a release in the background.
+			spy.next("release", loseRequest, loseRequest)
+			wantError(t, read.Release(timeout(t, time.Second)), context.DeadlineExceeded)
+			write, err := g.Acquire(ctx, "L")
+			check(t, err)
+			wantEqual(t, "token", write.Token(), 2)
+			wantEqual(t, "lease of the group", g.Lease("L"), write)
 
-					check(t, read.Release(ctx))
-					time.Sleep(time.Minute)
-					wantLock(t, c, "L", "a")
-					return context.Cause(ctx)
-				}))
-				wantLock(t, c, "L", "")
-			})
-		})
-	}
+			check(t, read.Release(ctx))
+			time.Sleep(time.Minute)
+			wantLock(t, c, "L", "a")
+			return context.Cause(ctx)
+		}))
+		wantLock(t, c, "L", "")
+	})
 }
 
 func TestUpgradeErrorSaysWhatToDo(t *testing.T) {
@@ -115,7 +109,7 @@ func TestUpgradeErrorSaysWhatToDo(t *testing.T) {
 
 func TestReleaseDoesNotClearALoss(t *testing.T) {
 	losses := map[string]func(*testing.T, *client.Client, *client.Session, *client.Lease){
-		"expiry": func(_ *testing.T, _ *client.Client, _ *client.Session, l *client.Lease) { unsupported.Expire(l) },
+		"expiry": func(_ *testing.T, _ *client.Client, _ *client.Session, l *client.Lease) { l.Expire() },
 		"expiry that no timer has noticed": func(_ *testing.T, _ *client.Client, s *client.Session, _ *client.Lease) {
 			s.Stall(time.Minute)
 		},
@@ -128,43 +122,39 @@ func TestReleaseDoesNotClearALoss(t *testing.T) {
 			<-l.Context().Done()
 		},
 	}
-	for name, transact := range transactions {
-		for loss, lose := range losses {
-			t.Run(name+"/"+loss, func(t *testing.T) {
-				inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
-					s := open(t, c, "a")
-					err := transact(s, t.Context(), func(ctx context.Context, g *client.Group) error {
-						l, err := g.Acquire(ctx, "L")
-						check(t, err)
-						lose(t, c, s, l)
-						wantError(t, l.Release(ctx), client.ErrLeaseLost)
-						wantError(t, context.Cause(ctx), client.ErrLeaseLost)
-						_, err = g.Acquire(t.Context(), "L")
-						wantError(t, err, client.ErrLeaseLost)
-						return nil
-					})
+	for loss, lose := range losses {
+		t.Run(loss, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+				err := run(t.Context(), c, nil, func(ctx context.Context, g *client.Group) error {
+					l, err := g.Acquire(ctx, "L")
+					check(t, err)
+					lose(t, c, g.Session(), l)
+					wantError(t, l.Release(ctx), client.ErrLeaseLost)
+					wantError(t, context.Cause(ctx), client.ErrLeaseLost)
+					_, err = g.Acquire(t.Context(), "L")
 					wantError(t, err, client.ErrLeaseLost)
-					wantLock(t, c, "L", "")
+					return nil
 				})
+				wantError(t, err, client.ErrLeaseLost)
+				wantLock(t, c, "L", "")
 			})
-		}
+		})
 	}
 }
 
 // Either the lease and its group both report the loss, or neither does.
 func TestReleaseRacesWithALoss(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
-		s := open(t, c, "a")
 		for range 200 {
-			g := acquireAll(t, s, "A B")
+			g, finish := startWork(t, c, claims("A B")...)
 			l := g.Lease("A")
 			var wg sync.WaitGroup
 			var lost bool
-			wg.Go(func() { unsupported.Expire(l) })
+			wg.Go(func() { l.Expire() })
 			wg.Go(func() { lost = errors.Is(l.Release(t.Context()), client.ErrLeaseLost) })
 			wg.Wait()
 			wantEqual(t, "the group is canceled", g.Context().Err() != nil, lost)
-			wantEqual(t, "the group reports a loss", g.Release(t.Context()) != nil, lost)
+			wantEqual(t, "the group reports a loss", finish() != nil, lost)
 		}
 	})
 }
@@ -178,8 +168,7 @@ func TestVictimRepeatsThePartUnderAReleasedLock(t *testing.T) {
 				older := open(t, c, "older")
 				acquire(t, older, "A")
 				var tokens []client.Token
-				s := open(t, spy.client, "victim")
-				check(t, s.Transact(t.Context(), func(ctx context.Context, g *client.Group) error {
+				check(t, run(t.Context(), spy.client, nil, func(ctx context.Context, g *client.Group) error {
 					early, err := g.Acquire(ctx, "early")
 					check(t, err)
 					tokens = append(tokens, early.Token())
@@ -192,7 +181,7 @@ func TestVictimRepeatsThePartUnderAReleasedLock(t *testing.T) {
 					check(t, err)
 					enqueue(t, older, "B")
 					spy.next("acquire", spy.delayResponse(delay))
-					result := inBackground(func() error { return g.AcquireAll(ctx, client.Lock("A")) })
+					result := startGroupAcquire(ctx, g, "A")
 					wantEqual(t, "Release reports a loss", b.Release(t.Context()) != nil, delay == 0)
 					return <-result
 				}))

@@ -202,13 +202,17 @@ type worker struct {
 
 func (w *worker) run(c *client.Client) {
 	for w.running() {
+		if w.withProbability(0.8) {
+			w.runWithGroup(c)
+			continue
+		}
 		s, err := c.NewSession(w.ctx, w.name, client.SessionTTL(simTTL))
 		if err != nil {
 			w.t.Error(err)
 			return
 		}
 		for w.running() && s.Err() == nil && w.withProbability(0.9) {
-			w.runJob(s)
+			w.runJob(s, nil)
 			if w.withProbability(0.15) {
 				w.audit(s)
 			}
@@ -217,13 +221,26 @@ func (w *worker) run(c *client.Client) {
 	}
 }
 
+// runWithGroup runs a job that discovers its locks, in a session of its own.
+func (w *worker) runWithGroup(c *client.Client) {
+	var s *client.Session
+	result, err := c.Run(w.ctx, client.Job{Name: w.name, TTL: simTTL}, func(_ context.Context, g *client.Group) error {
+		s = g.Session()
+		w.runJob(s, g)
+		if w.withProbability(0.15) {
+			w.audit(s)
+		}
+		return nil
+	})
+	w.allow(err, client.ErrLeaseLost)
+	if result.Started {
+		w.closed(s.ID(), result.CloseErr)
+	}
+}
+
 // runJob acquires up to three locks in random order, works, and releases them. Some jobs use a
 // group. Those may release a lock early, and acquire it again later.
-func (w *worker) runJob(s *client.Session) {
-	var g *client.Group
-	if w.withProbability(0.5) {
-		g, _ = s.AcquireAll(w.ctx) // an empty group, which cannot fail
-	}
+func (w *worker) runJob(s *client.Session, g *client.Group) {
 	var held []*holder
 	locks := w.shuffledLocks()[:1+w.IntN(3)]
 	for i := 0; i < len(locks); i++ {
@@ -315,11 +332,11 @@ func (w *worker) acquire(s *client.Session, g *client.Group, lock string) *holde
 		maybe(0.1, client.MinHold(minHold))
 	}
 	ttl := time.Millisecond + w.upTo(simTTL)
-	maybe(0.25, client.TTL(ttl))
+	maybe(0.25, client.ExpireAfter(ttl))
 	maybe(0.1, client.NoWait())
 	maybe(0.1, client.MaxQueue(1))
-	onQueued := w.trackPosition(s)
-	maybe(0.5, client.OnQueued(onQueued))
+	onWait := w.trackPosition(s)
+	maybe(0.5, client.OnWait(onWait))
 	ctx, cancel := context.WithCancel(w.ctx)
 	defer cancel()
 	if w.withProbability(0.3) {

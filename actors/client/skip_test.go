@@ -19,7 +19,7 @@ import (
 // outcome runs an empty job, and returns "ran", "skipped", "replaced" or the text of an error.
 func outcome(ctx context.Context, c *client.Client, claims ...client.Claim) string {
 	result := "skipped"
-	err := c.WithLocks(ctx, claims, func(context.Context, *client.Group) error {
+	err := run(ctx, c, claims, func(context.Context, *client.Group) error {
 		result = "ran"
 		return nil
 	})
@@ -71,7 +71,7 @@ func TestSkipOptionsRefuseMisuse(t *testing.T) {
 			{[]client.Claim{once("a\nb")}, "without control characters"},
 			{[]client.Claim{once("\xff")}, "must be UTF-8"},
 		} {
-			err := c.WithLocks(t.Context(), test.claims, nil)
+			err := run(t.Context(), c, test.claims, nil)
 			wantError(t, err, client.ErrInvalidArgument)
 			wantMessage(t, err, test.want)
 		}
@@ -79,8 +79,8 @@ func TestSkipOptionsRefuseMisuse(t *testing.T) {
 		s := open(t, c, "s")
 		_, err := s.Acquire(t.Context(), "a", client.Once("v"))
 		wantMessage(t, err, "invalid argument: .* only to WithLock")
-		acquire(t, open(t, c, "blocker"), "0")
-		_, err = s.AcquireAll(timeout(t, time.Hour), client.Lock("0"), once("v"))
+		g, _ := startWork(t, c)
+		_, err = g.Acquire(t.Context(), "a", client.Once("v"))
 		wantMessage(t, err, "invalid argument: .* only to WithLock")
 		_, err = s.Acquire(t.Context(), "a", client.Latest(0))
 		wantMessage(t, err, "invalid argument: .* must be positive")
@@ -103,6 +103,9 @@ func TestOnceRepeatsOnlyFailures(t *testing.T) {
 			<-ctx.Done()
 			return nil
 		}, client.Once("v")), client.ErrNotRecorded)
+		_, err := c.Run(t.Context(), client.Job{Locks: []client.Claim{once("v")}},
+			func(ctx context.Context, g *client.Group) error { return g.Abandon(ctx) })
+		wantError(t, err, client.ErrNotRecorded)
 		func() {
 			defer func() { _ = recover() }()
 			_ = run(func(context.Context, *client.Lease) error { panic(failure) })
@@ -138,9 +141,9 @@ func TestOnceKeepsLastThousandValues(t *testing.T) {
 func TestOnceHoldsItsLockUntilTheWorkEnds(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		claims := []client.Claim{once("v"), client.Lock("b", client.Latest(1))}
-		check(t, c.WithLocks(t.Context(), claims, func(ctx context.Context, g *client.Group) error {
+		check(t, run(t.Context(), c, claims, func(ctx context.Context, g *client.Group) error {
 			wantError(t, g.Lease("a").Release(ctx), client.ErrInvalidArgument)
-			wantError(t, g.Abandon(ctx), client.ErrInvalidArgument)
+			wantError(t, g.Lease("a").Abandon(ctx), client.ErrInvalidArgument)
 			return errors.Join(g.Lease("b").Release(ctx), ctx.Err())
 		}))
 		wantEqual(t, "values", readKey(t, c, "lkactor.once"), "v")

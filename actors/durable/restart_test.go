@@ -159,7 +159,7 @@ func TestShortDurationsOnSlowDisk(t *testing.T) {
 		s, err := m.engine.Client().NewSession(t.Context(), "job")
 		must(t, err)
 		defer s.Close()
-		if _, err := s.Acquire(t.Context(), "L", client.TTL(time.Millisecond)); !errors.Is(err, client.ErrLeaseLost) {
+		if _, err := s.Acquire(t.Context(), "L", client.ExpireAfter(time.Millisecond)); !errors.Is(err, client.ErrLeaseLost) {
 			t.Errorf("acquiring a lease that expires during the write: got %v, want ErrLeaseLost", err)
 		}
 	})

@@ -130,7 +130,7 @@ func (w *workload) useLock(ctx context.Context, j job, cl *client.Client, sessio
 	var options []client.Option
 	if w.rng.IntN(2) == 0 {
 		ttl := 300*time.Millisecond + randomDuration(w.rng, 3*time.Second)
-		options = append(options, client.TTL(ttl))
+		options = append(options, client.ExpireAfter(ttl))
 	}
 	lock := pick(w.rng, j.locks...)
 	earlier := w.lastToken(lock)

@@ -175,7 +175,7 @@ func TestActorIsNotSpawnedAfterCancellation(t *testing.T) {
 			inBubble(t, func(t *testing.T, h *harness) {
 				p := h.newParent()
 				task := actorTask(nil)
-				task.Locks = []client.Claim{client.Lock("L", client.TTL(time.Second))}
+				task.Locks = []client.Claim{client.Lock("L", client.ExpireAfter(time.Second))}
 				task.Actor = func(g *client.Group) *actor.Props {
 					<-g.Context().Done()
 					return actor.PropsFromFunc(func(actor.Context) { t.Error("the actor was spawned") })

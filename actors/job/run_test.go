@@ -408,7 +408,7 @@ func TestSiblingRestartDoesNotHideLostLease(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
 		calls := 0
-		short := []client.Option{client.TTL(time.Second)}
+		short := []client.Option{client.ExpireAfter(time.Second)}
 		work := func(context.Context, *client.Group) error {
 			calls++
 			time.Sleep(time.Minute)
@@ -425,7 +425,7 @@ func TestSiblingRestartDoesNotHideLostLease(t *testing.T) {
 func TestSiblingRestartDoesNotHideLaterError(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
-		short := []client.Option{client.TTL(time.Second)}
+		short := []client.Option{client.ExpireAfter(time.Second)}
 		task := job.Task{Name: "a", Locks: claimsWith(short, "L"), Func: workFor(time.Minute)}
 		pid := p.run(task)
 		h.restart(pid)

@@ -26,7 +26,7 @@ func TestRemoteClients(t *testing.T) {
 	b := newSession(t, h.address, "b")
 	l, err := a.Acquire(t.Context(), "L")
 	check(t, err)
-	extended := unsupported.NextExtension(l)
+	extended := client.NextExtension(l)
 	m, err := b.Acquire(t.Context(), "M")
 	check(t, err)
 	_, err = b.Acquire(t.Context(), "L", client.NoWait())

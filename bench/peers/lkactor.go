@@ -127,7 +127,7 @@ func (s *lkactorSession) acquireRetrying(ctx context.Context, lock string) error
 
 func (s *lkactorSession) hold(renewed func(time.Time)) {
 	for s.lease.Context().Err() == nil {
-		extended := unsupported.NextExtension(s.lease)
+		extended := client.NextExtension(s.lease)
 		renewed(s.lease.Deadline())
 		select {
 		case <-extended:

@@ -116,7 +116,7 @@ func (w *workload) reports() []job.Task {
 		return w.write(ctx, g, "new report")
 	}
 	return []job.Task{
-		{Name: "report-stalled", Locks: []client.Claim{client.Lock(lock, client.TTL(stallLimit))}, Func: stall},
+		{Name: "report-stalled", Locks: []client.Claim{client.Lock(lock, client.ExpireAfter(stallLimit))}, Func: stall},
 		{Name: "report", Func: takeOver},
 	}
 }

@@ -20,7 +20,7 @@ import (
 // detach returns a session with the locks a and b and a TTL of an hour, as acquire leaves it.
 func (h *harness) detach() detachedSession {
 	held := h.mustAcquire("--lock a --lock b --ttl 1h")
-	unsupported.Detach(held.session)
+	held.session.Detach()
 	return detachedSession{id: held.session.ID(), lockCount: 2}
 }
 

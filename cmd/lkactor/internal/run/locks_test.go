@@ -160,7 +160,7 @@ func TestGuardGetsTheEarliestDeadline(t *testing.T) {
 	for ttl, mustStop := range map[time.Duration]bool{25 * time.Minute: false, 19 * time.Minute: true} {
 		inBubble(t, func(t *testing.T, h *harness) {
 			held := h.mustAcquire("--lock a --ttl 1h")
-			_, err := held.group.Acquire(t.Context(), "b", client.TTL(ttl))
+			_, err := held.group.Acquire(t.Context(), "b", client.ExpireAfter(ttl))
 			check(t, err)
 			left := held.guardDeadline() - guard.Now()
 			wantEqual(t, "time left", left.Round(time.Minute), ttl)

@@ -90,7 +90,7 @@ func jobSurvives(ctx context.Context, c *client.Client, lock string, ttl time.Du
 	}
 	l := held.group.Leases()[0]
 	for end := time.Now().Add(2 * ttl); time.Now().Before(end); {
-		extended := unsupported.NextExtension(l)
+		extended := client.NextExtension(l)
 		untilSIGTERM := time.Until(l.Deadline()) - guard.StopTime(ttl)
 		select {
 		case <-extended:
