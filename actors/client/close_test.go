@@ -143,7 +143,7 @@ func TestDetachedSessionLivesOnInAnotherClient(t *testing.T) {
 		s.Detach()
 		check(t, s.Close())
 		check(t, first.Close())
-		wantError(t, context.Cause(l.Context()), client.ErrClosed)
+		wantError(t, context.Cause(l.Context()), context.Canceled)
 		for range 3 {
 			time.Sleep(defaultTTL - time.Second)
 			_, err := unsupported.KeepAlive(t.Context(), c, s.ID(), 0)

@@ -195,6 +195,8 @@ func timeout(t testing.TB, d time.Duration) context.Context {
 
 func open(t testing.TB, c *client.Client, name string, opts ...client.SessionOption) *client.Session {
 	t.Helper()
+	// Without a host, messages about the session are the same on every machine.
+	opts = slices.Insert(opts, 0, client.Metadata(map[string]string{pb.MetadataHost: ""}))
 	s, err := c.NewSession(t.Context(), name, opts...)
 	check(t, err)
 	return s
