@@ -99,6 +99,9 @@ func (w *worker) run(ctx context.Context) {
 
 // workAndRecover does the work, and turns a panic into an error that ends the job.
 func (w *worker) workAndRecover(ctx context.Context, g *client.Group) (err error) {
+	// Run replaces this result, except after runtime.Goexit, when it never returns.
+	w.result.Started = true
+	w.result.Attempts++
 	defer func() {
 		if value := recover(); value != nil {
 			w.panicked = &PanicError{Value: value, Stack: debug.Stack()}
