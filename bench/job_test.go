@@ -29,7 +29,7 @@ func jobLoad(tb testing.TB, s setup) load {
 	c := s.start(tb, system)
 	audit := newAudit(s)
 	return func(n int) error {
-		sched := &scheduler{client: c, audit: audit, unstarted: n, result: make(chan error, 1)}
+		sched := &scheduler{client: c, audit: audit, unstarted: n, slots: map[*actor.PID]int{}, result: make(chan error, 1)}
 		pid := system.Root.Spawn(actor.PropsFromFunc(sched.Receive))
 		err := <-sched.result
 		stopErr := system.Root.StopFuture(pid).Wait()
@@ -38,13 +38,12 @@ func jobLoad(tb testing.TB, s setup) load {
 	}
 }
 
-// A scheduler runs jobs in a fixed number of slots. A job is named after its slot, which determines
-// its lock.
+// A scheduler runs jobs in a fixed number of slots. A job's slot determines its lock.
 type scheduler struct {
 	client    *client.Client
 	audit     *audit
 	unstarted int
-	running   int
+	slots     map[*actor.PID]int // of the running jobs
 	err       error
 	result    chan error // receives err after the last job
 }
@@ -62,7 +61,6 @@ func (s *scheduler) Receive(ctx actor.Context) {
 
 func (s *scheduler) start(ctx actor.Context, slot int) {
 	s.unstarted--
-	s.running++
 	lock := s.audit.lockName(slot)
 	task := job.Task{
 		Name:  strconv.Itoa(slot),
@@ -72,18 +70,19 @@ func (s *scheduler) start(ctx actor.Context, slot int) {
 		},
 	}
 	producer := job.Run(s.client, task)
-	ctx.Spawn(actor.PropsFromProducer(producer))
+	pid := ctx.Spawn(actor.PropsFromProducer(producer))
+	s.slots[pid] = slot
 }
 
 // finish records the end of a job, and starts the next one in its slot unless a job has failed.
 func (s *scheduler) finish(ctx actor.Context, done *job.Done) {
-	slot, err := strconv.Atoi(done.Name)
-	s.err = errors.Join(s.err, done.Err, err)
-	s.running--
+	slot := s.slots[done.PID]
+	s.err = errors.Join(s.err, done.Err)
+	delete(s.slots, done.PID)
 	if s.err == nil && s.unstarted > 0 {
 		s.start(ctx, slot)
 	}
-	if s.running == 0 {
+	if len(s.slots) == 0 {
 		s.result <- s.err
 	}
 }

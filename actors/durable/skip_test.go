@@ -28,10 +28,11 @@ type launcher func(t *testing.T, cl *client.Client, claim client.Claim, work fun
 func launchFunc(t *testing.T, cl *client.Client, claim client.Claim, work func()) <-chan error {
 	result := make(chan error, 1)
 	go func() {
-		result <- cl.WithLocks(t.Context(), []client.Claim{claim}, func(context.Context, *client.Group) error {
+		_, err := cl.Run(t.Context(), client.Job{Locks: []client.Claim{claim}}, func(context.Context, *client.Group) error {
 			work()
 			return nil
 		})
+		result <- err
 	}()
 	return result
 }
@@ -127,7 +128,7 @@ func forEachInterruption(t *testing.T, steps []step, test func(t *testing.T, lau
 	if testing.Short() {
 		changes = []string{"crash"}
 	}
-	for kind, launch := range map[string]launcher{"WithLocks": launchFunc, "Task": launchTask} {
+	for kind, launch := range map[string]launcher{"Run": launchFunc, "Task": launchTask} {
 		for _, at := range steps {
 			for _, change := range changes {
 				runBubble(t, fmt.Sprint(kind, "/", at, "/", change), func(t *testing.T) { test(t, launch, at, change) })

@@ -187,9 +187,15 @@ func expect[T any](p *parent) T {
 // result waits for a job to end, and returns its error.
 func (p *parent) result() error {
 	p.t.Helper()
+	return p.done().Err
+}
+
+// done waits for a job to end.
+func (p *parent) done() *job.Done {
+	p.t.Helper()
 	done := expect[*job.Done](p)
 	expect[*actor.Terminated](p)
-	return done.Err
+	return done
 }
 
 // hold acquires a lock in a session of its own, which is closed when the test ends.

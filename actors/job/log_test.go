@@ -170,7 +170,7 @@ func TestWorkAfterTheReleaseOfItsGroupIsNotReported(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		system, log := newLoggingSystem()
 		task := job.Task{Name: "a", Locks: claims("L"), Func: func(ctx context.Context, g *client.Group) error {
-			err := g.Release(ctx)
+			err := g.Abandon(ctx)
 			time.Sleep(time.Minute)
 			return err
 		}}

@@ -66,12 +66,12 @@ func TestRunRepeatsVictim(t *testing.T) {
 		for i, locks := range [][]string{{"A", "B"}, {"B", "A"}} {
 			work := func(ctx context.Context, g *client.Group) error {
 				calls[i]++
-				// The second wait begins long after the Timeout of the first has passed.
+				// The second wait begins long after the Wait of the first has passed.
 				time.Sleep(time.Minute)
 				_, err := g.Acquire(ctx, locks[1])
 				return err
 			}
-			task := job.Task{Name: "a", Locks: claims(locks[0]), Timeout: time.Second, Func: work}
+			task := job.Task{Name: "a", Locks: claims(locks[0]), Wait: time.Second, Func: work}
 			if i == 1 { // the younger job, which is the victim
 				task.Locks = claimsWith(minHold, locks[0])
 			}
@@ -83,7 +83,7 @@ func TestRunRepeatsVictim(t *testing.T) {
 	})
 }
 
-func TestRunTimeout(t *testing.T) {
+func TestRunWait(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		h.hold("other", "B")
 		h.Disconnect("unreachable")
@@ -91,10 +91,10 @@ func TestRunTimeout(t *testing.T) {
 		for _, name := range []string{"queued", "unreachable"} {
 			start := time.Now()
 			p.run(job.Task{
-				Name:    name,
-				Locks:   claimsWith(minHold, "A", "B"),
-				Timeout: time.Minute,
-				Func:    succeed,
+				Name:  name,
+				Locks: claimsWith(minHold, "A", "B"),
+				Wait:  time.Minute,
+				Func:  succeed,
 			})
 			wantError(t, p.result(), context.DeadlineExceeded)
 			wantEqual(t, "wait", time.Since(start), time.Minute)
@@ -333,9 +333,11 @@ func TestGoexitEndsJob(t *testing.T) {
 			return nil
 		}
 		p.run(job.Task{Name: "a", Locks: claims("L"), Func: work})
-		if p.result() == nil {
+		done := p.done()
+		if done.Err == nil {
 			t.Error("a function that never returned counts as a success")
 		}
+		wantEqual(t, "result", done.Result, client.Result{Started: true, Attempts: 1})
 	})
 }
 
@@ -477,14 +479,10 @@ func TestClosingTheClientWaitsForFunc(t *testing.T) {
 
 func TestInterruptedTaskDoesNotLookSkipped(t *testing.T) {
 	runOnce := []client.Option{client.NoWait(), client.MinHold(time.Hour)}
-	tests := map[string]struct {
-		task job.Task
-		want error
-	}{
-		"run once": {job.Task{Locks: claimsWith(runOnce, "B")}, client.ErrDeadlock},
-		"timeout":  {job.Task{Locks: claims("B"), Timeout: time.Second}, context.DeadlineExceeded},
-	}
-	for name, test := range tests {
+	for name, victim := range map[string]job.Task{
+		"run once": {Locks: claimsWith(runOnce, "B")},
+		"timeout":  {Locks: claims("B"), Wait: time.Second},
+	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, h *harness) {
 				p := h.newParent()
@@ -495,7 +493,6 @@ func TestInterruptedTaskDoesNotLookSkipped(t *testing.T) {
 					return err
 				}
 				p.run(job.Task{Name: "older", Locks: claims("A"), Func: older})
-				victim := test.task
 				victim.Name = "victim"
 				victim.Func = func(ctx context.Context, g *client.Group) error {
 					_, err := g.Acquire(ctx, "A")
@@ -505,7 +502,7 @@ func TestInterruptedTaskDoesNotLookSkipped(t *testing.T) {
 
 				err := p.result()
 				wantError(t, err, client.ErrDeadlock)
-				wantError(t, err, test.want)
+				wantEqual(t, "matches DeadlineExceeded", errors.Is(err, context.DeadlineExceeded), false)
 				wantEqual(t, "matches ErrLocked", errors.Is(err, client.ErrLocked), false)
 				check(t, p.result())
 			})
@@ -513,7 +510,7 @@ func TestInterruptedTaskDoesNotLookSkipped(t *testing.T) {
 	}
 }
 
-func TestTimeoutExcludesPauseAfterDeadlock(t *testing.T) {
+func TestWaitExcludesPauseAfterDeadlock(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
 		for _, locks := range [][]string{{"A", "B"}, {"B", "A"}} {
@@ -522,7 +519,7 @@ func TestTimeoutExcludesPauseAfterDeadlock(t *testing.T) {
 				_, err := g.Acquire(ctx, locks[1])
 				return err
 			}
-			p.run(job.Task{Name: "a", Locks: claims(locks[0]), Timeout: time.Millisecond, Func: work})
+			p.run(job.Task{Name: "a", Locks: claims(locks[0]), Wait: time.Millisecond, Func: work})
 		}
 		check(t, p.result())
 		check(t, p.result())
@@ -582,23 +579,27 @@ func TestSkippedTaskReportsErrLocked(t *testing.T) {
 	})
 }
 
-func TestRunPassesSessionOptionsAndCopiesLocks(t *testing.T) {
+func TestRunCopiesLocksAndMetadata(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		locks := claimsWith(minHold, "B", "A")
 		task := job.Task{Name: "a", Locks: locks, Func: workFor(time.Minute)}
-		producer := job.Run(h.Client, task, client.Metadata(map[string]string{"team": "etl"}))
+		task.Metadata = map[string]string{"team": "etl"}
+		task.TTL = time.Hour
+		producer := job.Run(h.Client, task)
+		task.Metadata["team"] = "changed"
 		locks[0] = client.Lock("changed")
 
 		p := h.newParent()
 		p.send(func(ctx actor.Context) { ctx.Spawn(actor.PropsFromProducer(producer)) })
 		wantEqual(t, "metadata", h.lock("B").Holders[0].Session.Metadata["team"], "etl")
+		wantEqual(t, "TTL", h.lock("B").Holders[0].Lease.Remaining.AsDuration(), time.Hour)
 		check(t, p.result())
 		h.wantLock("A", "(min hold)")
 		h.wantLock("B", "(min hold)")
 	})
 }
 
-func TestTimeoutCoversTheWholeWaitButNotTheWork(t *testing.T) {
+func TestWaitCoversTheWholeWaitButNotTheWork(t *testing.T) {
 	for name, test := range map[string]struct {
 		after30s func(*harness, *client.Lease)
 		want     error
@@ -630,7 +631,7 @@ func TestTimeoutCoversTheWholeWaitButNotTheWork(t *testing.T) {
 				p := h.newParent()
 				start := time.Now()
 				work := workFor(time.Hour / 2)
-				p.run(job.Task{Name: "a", Locks: claims("A", "B"), Timeout: time.Minute, Func: work})
+				p.run(job.Task{Name: "a", Locks: claims("A", "B"), Wait: time.Minute, Func: work})
 				time.Sleep(30 * time.Second)
 				test.after30s(h, first)
 				wantError(t, p.result(), test.want)
@@ -640,7 +641,7 @@ func TestTimeoutCoversTheWholeWaitButNotTheWork(t *testing.T) {
 	}
 }
 
-func TestTimeoutCoversTheWaitsOfAVictimThatNeverBegan(t *testing.T) {
+func TestWaitCoversTheWaitsOfAVictimThatNeverBegan(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
 		p.run(job.Task{Name: "older", Locks: claims("B"), Func: func(ctx context.Context, g *client.Group) error {
@@ -650,7 +651,7 @@ func TestTimeoutCoversTheWaitsOfAVictimThatNeverBegan(t *testing.T) {
 			return err
 		}})
 		start := time.Now()
-		p.run(job.Task{Name: "victim", Locks: claims("A", "B"), Timeout: time.Minute, Func: succeed})
+		p.run(job.Task{Name: "victim", Locks: claims("A", "B"), Wait: time.Minute, Func: succeed})
 		wantError(t, p.result(), client.ErrLocked) // no work was interrupted
 		wantEqual(t, "time", time.Since(start), time.Minute)
 		check(t, p.result())
@@ -769,7 +770,7 @@ func TestSiblingRestartWhileWaitingIsNoInterruption(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		h.hold("other", "L")
 		p := h.newParent()
-		h.restart(p.run(job.Task{Name: "a", Locks: claims("L"), Timeout: time.Minute, Func: succeed}))
+		h.restart(p.run(job.Task{Name: "a", Locks: claims("L"), Wait: time.Minute, Func: succeed}))
 		wantError(t, p.result(), client.ErrLocked)
 	})
 }
@@ -791,11 +792,11 @@ func TestSiblingRestartDoesNotHideADeadlock(t *testing.T) {
 				return err
 			}
 			start := time.Now()
-			pid := p.run(job.Task{Name: "victim", Locks: claims("B"), Timeout: time.Minute, Func: work})
+			pid := p.run(job.Task{Name: "victim", Locks: claims("B"), Wait: time.Minute, Func: work})
 			time.Sleep(delay)
 			h.restart(pid)
 			err := p.result()
-			wantError(t, err, context.DeadlineExceeded) // it ran again
+			wantError(t, err, client.ErrDeadlock)
 			wantEqual(t, "matches ErrLocked", errors.Is(err, client.ErrLocked), false)
 			wantEqual(t, "it waited", time.Since(start) > time.Minute, true)
 			check(t, p.result())
@@ -893,7 +894,7 @@ func TestFailedWaitEndsDuringAnOutage(t *testing.T) {
 		h.hold("other", "B")
 		p := h.newParent()
 		start := time.Now()
-		p.run(job.Task{Name: "a", Locks: claims("A", "B"), Timeout: time.Second, Func: succeed})
+		p.run(job.Task{Name: "a", Locks: claims("A", "B"), Wait: time.Second, Func: succeed})
 		h.Disconnect("a")
 		wantError(t, p.result(), context.DeadlineExceeded)
 		wantEqual(t, "time for the wait and Close", time.Since(start), 6*time.Second)
@@ -902,8 +903,7 @@ func TestFailedWaitEndsDuringAnOutage(t *testing.T) {
 
 func wantTotals(p *parent, attempts int, least, most time.Duration) {
 	p.t.Helper()
-	done := expect[*job.Done](p)
-	expect[*actor.Terminated](p)
+	done := p.done()
 	wantEqual(p.t, "attempts of "+done.Name, done.Attempts, attempts)
 	if done.Waited < least || done.Waited > most {
 		p.t.Errorf("%s waited %v, want %v to %v", done.Name, done.Waited, least, most)
@@ -926,7 +926,7 @@ func TestDoneCountsTheWaitsButNotTheWork(t *testing.T) {
 		wantTotals(p, 1, 3*time.Minute, 3*time.Minute)
 
 		h.Disconnect("unreachable")
-		p.run(job.Task{Name: "unreachable", Timeout: time.Minute, Func: succeed})
+		p.run(job.Task{Name: "unreachable", Wait: time.Minute, Func: succeed})
 		wantTotals(p, 0, time.Minute, time.Minute)
 	})
 }

@@ -93,14 +93,14 @@ type step struct {
 	reads bool // it is shared, and not the pool
 }
 
-func (s step) claim() client.Claim {
+func (s step) option() client.Option {
 	switch {
 	case s.lock == simPool:
-		return client.Lock(s.lock, client.Limit(simSlots))
+		return client.Limit(simSlots)
 	case s.reads:
-		return client.Lock(s.lock, client.Shared())
+		return client.Shared()
 	}
-	return client.Lock(s.lock)
+	return nil
 }
 
 // A plan says what one job does and what happens to it.
@@ -308,21 +308,21 @@ func (p *plan) panicOnce() {
 }
 
 func (p *plan) producer(style string) actor.Producer {
-	task := job.Task{Name: p.name}
+	task := job.Task{Name: p.name, TTL: simTTL}
 	for _, s := range p.locks[:p.declared] {
-		task.Locks = append(task.Locks, s.claim())
+		task.Locks = append(task.Locks, client.Lock(s.lock, s.option()))
 	}
 	if style == "Func" {
 		task.Func = p.run
 	} else {
 		task.Actor = func(g *client.Group) *actor.Props { return p.props(g, style == "router") }
 	}
-	return job.Run(p.Client, task, client.SessionTTL(simTTL))
+	return job.Run(p.Client, task)
 }
 
 func (p *plan) run(ctx context.Context, g *client.Group) error {
 	for _, s := range p.locks[p.declared:] {
-		if err := g.AcquireAll(ctx, s.claim()); err != nil {
+		if _, err := g.Acquire(ctx, s.lock, s.option()); err != nil {
 			return err
 		}
 	}
@@ -347,7 +347,7 @@ func (p *plan) releaseAndGoOn(ctx context.Context, g *client.Group) error {
 	}
 	if p.upgrades {
 		again := step{lock: first}
-		if err := g.AcquireAll(ctx, again.claim()); err != nil {
+		if _, err := g.Acquire(ctx, again.lock, again.option()); err != nil {
 			return err
 		}
 		steps = append(steps, again)

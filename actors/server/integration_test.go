@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 )
 
@@ -26,7 +25,7 @@ func TestRemoteClients(t *testing.T) {
 	b := newSession(t, h.address, "b")
 	l, err := a.Acquire(t.Context(), "L")
 	check(t, err)
-	extended := client.NextExtension(l)
+	deadline := l.Deadline()
 	m, err := b.Acquire(t.Context(), "M")
 	check(t, err)
 	_, err = b.Acquire(t.Context(), "L", client.NoWait())
@@ -39,10 +38,11 @@ func TestRemoteClients(t *testing.T) {
 		return err
 	})
 	h.awaitWaiters("M", 1)
-	select {
-	case <-extended:
-	case <-l.Context().Done():
-		t.Fatalf("not kept alive while waiting: %v", context.Cause(l.Context()))
+	for !l.Deadline().After(deadline) {
+		if l.Context().Err() != nil {
+			t.Fatalf("not kept alive while waiting: %v", context.Cause(l.Context()))
+		}
+		time.Sleep(10 * time.Millisecond)
 	}
 	_, err = b.Acquire(t.Context(), "L")
 	failure, _ := errors.AsType[*client.AcquireError](err)

@@ -19,7 +19,7 @@ import (
 
 // openSession opens a session on the given host that holds the given locks.
 func openSession(t *testing.T, c *client.Client, name, host string, locks ...string) *client.Session {
-	metadata := client.Metadata(map[string]string{"host": host})
+	metadata := client.Metadata(map[string]string{"host": host, "pid": ""})
 	s, err := c.NewSession(t.Context(), name, client.SessionTTL(time.Hour), metadata)
 	check(t, err)
 	for _, lock := range slices.Sorted(slices.Values(locks)) {
@@ -32,10 +32,10 @@ func openSession(t *testing.T, c *client.Client, name, host string, locks ...str
 // enqueue returns once s is queued for lock.
 func enqueue(t *testing.T, s *client.Session, lock string, opts ...client.Option) {
 	queued, signal := context.WithCancel(t.Context())
-	onQueued := client.OnQueued(func(string, *pb.AcquireResponse) { signal() })
+	onWait := client.OnWait(func(string, time.Duration, *pb.AcquireResponse) { signal() })
 	go func() {
 		defer signal()
-		_, _ = s.Acquire(t.Context(), lock, append(opts, onQueued)...)
+		_, _ = s.Acquire(t.Context(), lock, append(opts, onWait)...)
 	}()
 	<-queued.Done()
 }

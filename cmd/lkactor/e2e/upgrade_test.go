@@ -82,7 +82,7 @@ func abortsHarmlessCycle(t *testing.T, c *client.Client, prefix string) bool {
 
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	_, err := requester.Acquire(ctx, table, client.OnQueued(func(string, *pb.AcquireResponse) { cancel() }))
+	_, err := requester.Acquire(ctx, table, client.OnWait(func(string, time.Duration, *pb.AcquireResponse) { cancel() }))
 	return errors.Is(err, client.ErrDeadlock)
 }
 
@@ -109,14 +109,17 @@ func startPoolLoad(t *testing.T, c *client.Client) (stop func()) {
 	}
 	for i := range jobs {
 		table := fmt.Sprint("load/table-", i%tables)
-		steps := []client.Claim{client.Lock(table), client.Lock("load/pool", client.Limit(slots))}
+		steps := []struct {
+			lock  string
+			limit uint32
+		}{{table, 0}, {"load/pool", slots}}
 		if i/tables == 1 {
 			slices.Reverse(steps)
 		}
 		work := func(ctx context.Context, g *client.Group) error {
 			attempts.Add(1)
-			for _, claim := range steps {
-				if err := g.AcquireAll(ctx, claim); err != nil {
+			for _, step := range steps {
+				if _, err := g.Acquire(ctx, step.lock, client.Limit(step.limit)); err != nil {
 					return err
 				}
 			}
@@ -128,10 +131,7 @@ func startPoolLoad(t *testing.T, c *client.Client) (stop func()) {
 		}
 		workers.Go(func() {
 			for !stopping.Load() {
-				s, err := c.NewSession(ctx, fmt.Sprint("pool-job-", i))
-				if err == nil {
-					err = s.TransactAndClose(ctx, work)
-				}
+				_, err := c.Run(ctx, client.Job{Name: fmt.Sprint("pool-job-", i)}, work)
 				if err != nil {
 					t.Errorf("job %d: %v", i, err)
 					return

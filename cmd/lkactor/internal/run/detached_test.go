@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -20,8 +19,8 @@ import (
 // detach returns a session with the locks a and b and a TTL of an hour, as acquire leaves it.
 func (h *harness) detach() detachedSession {
 	held := h.mustAcquire("--lock a --lock b --ttl 1h")
-	held.session.Detach()
-	return detachedSession{id: held.session.ID(), lockCount: 2}
+	held.group.Session().Detach()
+	return detachedSession{id: held.group.Session().ID(), lockCount: 2}
 }
 
 func (h *harness) leasesOf(s detachedSession) []*pb.Lease {

@@ -18,6 +18,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/run/guard"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -123,13 +124,45 @@ func (h *harness) flags(args string) *lockFlags {
 	return f
 }
 
-// acquire acquires locks as run does with the given flags. The error has an exit code.
+// acquire acquires locks as run does with the given flags, and holds them until the test ends. The
+// error has an exit code.
 func (h *harness) acquire(c *client.Client, args string) (*heldLocks, error) {
 	ctx, cancel := context.WithTimeout(h.t.Context(), time.Hour)
 	defer cancel()
 	f := h.flags(args)
-	held, err := f.acquire(ctx, c, f.ttl, io.Discard)
-	return held, f.acquireExit(err)
+	started := make(chan *heldLocks)
+	ended := make(chan error, 1)
+	go func() {
+		_, err := f.withLocks(ctx, c, f.ttl, io.Discard, func(held *heldLocks) error {
+			started <- held
+			<-h.t.Context().Done()
+			return nil
+		})
+		ended <- err
+	}()
+	select {
+	case held := <-started:
+		return held, nil
+	case err := <-ended:
+		return nil, err
+	}
+}
+
+// run runs a job in which command stands in for the guard. It returns the error, if any, that
+// replaces the command's exit code.
+func (h *harness) run(f *lockFlags, command func(*heldLocks) guard.Result) error {
+	h.t.Helper()
+	var held *heldLocks
+	var result guard.Result
+	outcome, err := f.withLocks(h.t.Context(), h.client, f.ttl, io.Discard, func(locks *heldLocks) error {
+		held = locks
+		result = command(held)
+		return held.conclude(h.client, &f.skip, result)
+	})
+	if !outcome.Started {
+		return err
+	}
+	return held.exit(result, err, outcome.CloseErr)
 }
 
 func (h *harness) mustAcquire(args string) *heldLocks {

@@ -50,7 +50,7 @@ func TestAcquireStartsOverUnlessItIsRevoked(t *testing.T) {
 					wantEqual(t, "holders", h.lock("a").HolderCount, 0)
 					return
 				}
-				wantEqual(t, "same session", held.session.ID() == <-first, test.sameSession)
+				wantEqual(t, "same session", held.group.Session().ID() == <-first, test.sameSession)
 				wantEqual(t, "leases", len(held.leases()), 2)
 			})
 		})
@@ -143,11 +143,12 @@ func TestFlagsReachTheService(t *testing.T) {
 
 func TestMixedLocksKeepTheirModes(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
-		held := h.mustAcquire("--lock out --shared-lock in --semaphore pool=2 --min-hold 1h")
-		wantEqual(t, "leases", listVariable(held.leases()).value, `[{"lock":"in","token":"1","shared":true},`+
-			`{"lock":"out","token":"1"},{"lock":"pool","token":"1","slot":0,"shared":true}]`)
-
-		check(t, held.session.Close())
+		f := h.flags("--lock out --shared-lock in --semaphore pool=2 --min-hold 1h")
+		check(t, h.run(f, func(held *heldLocks) guard.Result {
+			wantEqual(t, "leases", listVariable(held.leases()).value, `[{"lock":"in","token":"1","shared":true},`+
+				`{"lock":"out","token":"1"},{"lock":"pool","token":"1","slot":0,"shared":true}]`)
+			return guard.Result{}
+		}))
 		for lock, want := range map[string]bool{"in": false, "out": true, "pool": false} {
 			wantEqual(t, "minimum hold on "+lock, h.lock(lock).MinHold != nil, want)
 		}
@@ -215,16 +216,51 @@ func TestExitCodeAfterALoss(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, h *harness) {
-				held := h.mustAcquire("--lock L")
-				for _, happen := range test.events {
-					happen(h, held)
-				}
-				err := held.lossExit(guard.Result{Code: 3, Lost: test.stopped}, held.session.Close())
+				err := h.run(h.flags("--lock L"), func(held *heldLocks) guard.Result {
+					for _, happen := range test.events {
+						happen(h, held)
+					}
+					return guard.Result{Code: 3, Lost: test.stopped}
+				})
 				if test.want == "" {
 					check(t, err)
 					return
 				}
 				wantExit(t, err, cli.ExitLost, test.want)
+			})
+		})
+	}
+}
+
+func TestOnceAfterGivingUpIsRecordedOnlyIfTheCommandSucceededInTime(t *testing.T) {
+	for name, test := range map[string]struct {
+		result   guard.Result
+		code     int
+		repeated bool
+	}{
+		"in time":     {},
+		"failed":      {guard.Result{Code: 3}, 0, true},
+		"late":        {guard.Result{Late: true}, cli.ExitLost, true},
+		"stopped":     {guard.Result{Lost: true}, cli.ExitLost, true},
+		"interrupted": {guard.Result{Interrupted: true}, cli.ExitInterrupted, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, h *harness) {
+				f := h.flags("--lock L")
+				f.skip = skipFlags{lock: "L", once: "v"}
+				err := h.run(f, func(held *heldLocks) guard.Result {
+					held.gaveUp = true
+					held.expire()
+					return test.result
+				})
+				wantExit(t, err, test.code, "")
+
+				repeated := false
+				check(t, h.run(f, func(*heldLocks) guard.Result {
+					repeated = true
+					return guard.Result{}
+				}))
+				wantEqual(t, "repeated", repeated, test.repeated)
 			})
 		})
 	}

@@ -50,7 +50,7 @@ func TestConflictWithAParentIsNoticedBeforeAnyWait(t *testing.T) {
 		t.Run(test.parent+", then "+test.child, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, h *harness) {
 				h.hold("a", time.Minute)
-				t.Setenv(pb.SessionsVariable, "ended foreign "+h.mustAcquire(test.parent).session.ID())
+				t.Setenv(pb.SessionsVariable, "ended foreign "+h.mustAcquire(test.parent).group.Session().ID())
 				_, err := h.acquire(h.refusingSession("foreign", pb.Reason_REASON_PERMISSION_DENIED), test.child)
 				if test.advice == "" {
 					check(t, err)
@@ -104,7 +104,7 @@ func TestJobEnvironmentListsItsParents(t *testing.T) {
 		slices.Sort(env)
 		wantEqual(t, "environment", strings.Join(env, "\n"),
 			`LKACTOR_LEASES=[{"lock":"a","token":"7"},{"lock":"b","token":"1"}]
-LKACTOR_SESSIONS=outer `+held.session.ID()+`
+LKACTOR_SESSIONS=outer `+held.group.Session().ID()+`
 LKACTOR_SESSION_NOTE=kept`)
 	})
 }

@@ -84,21 +84,22 @@ func TestJobToleratesOutage(t *testing.T) {
 // enough time left for the guard to let the job run.
 func jobSurvives(ctx context.Context, c *client.Client, lock string, ttl time.Duration) (bool, error) {
 	r := lockFlags{locks: lockRequests{{name: lock}}, name: "job", ttl: ttl, conn: cli.Connection{Timeout: time.Minute}}
-	held, err := r.acquire(ctx, c, ttl, io.Discard)
-	if err != nil {
-		return false, err
-	}
-	l := held.group.Leases()[0]
-	for end := time.Now().Add(2 * ttl); time.Now().Before(end); {
-		extended := client.NextExtension(l)
-		untilSIGTERM := time.Until(l.Deadline()) - guard.StopTime(ttl)
-		select {
-		case <-extended:
-		case <-time.After(untilSIGTERM):
-			return false, nil
+	errStopped := errors.New("the guard would stop the job")
+	_, err := r.withLocks(ctx, c, ttl, io.Discard, func(held *heldLocks) error {
+		l := held.group.Lease(lock)
+		for end := time.Now().Add(2 * ttl); time.Now().Before(end); {
+			untilSIGTERM := time.Until(l.Deadline()) - guard.StopTime(ttl)
+			if untilSIGTERM <= 0 {
+				return errStopped
+			}
+			time.Sleep(untilSIGTERM)
 		}
+		return nil
+	})
+	if errors.Is(err, errStopped) {
+		return false, nil
 	}
-	return true, nil
+	return true, err
 }
 
 func TestDefaultSessionNameIsValid(t *testing.T) {

@@ -101,7 +101,7 @@ func TestLongWaitNamesTheBlockers(t *testing.T) {
 		}
 		var stderr strings.Builder
 		f := h.flags("--lock a --lock b --verbose")
-		_, err := f.acquire(t.Context(), h.client, f.ttl, &stderr)
+		_, err := f.withLocks(t.Context(), h.client, f.ttl, &stderr, func(*heldLocks) error { return nil })
 		check(t, err)
 		wantEqual(t, "stderr", stderr.String(),
 			`lkactor: waiting for "a" at position 1, under a minimum hold by other, token 1, ends in 1m0s
