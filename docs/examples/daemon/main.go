@@ -84,14 +84,9 @@ func run(ctx context.Context, system *actor.ActorSystem, dir string) (err error)
 	if err != nil {
 		return err
 	}
-	host, _ := os.Hostname()
-	labels := client.Metadata(map[string]string{"host": host, "run": runID})
+	labels := map[string]string{"run": runID}
 
-	s := &scheduler{
-		client:  c,
-		options: []client.SessionOption{labels, client.SessionTTL(*ttl)},
-		stopped: make(chan struct{}),
-	}
+	s := &scheduler{client: c, labels: labels, stopped: make(chan struct{})}
 	pid := system.Root.Spawn(actor.PropsFromProducer(func() actor.Actor { return s }))
 	select {
 	case <-ctx.Done():
@@ -106,7 +101,7 @@ func run(ctx context.Context, system *actor.ActorSystem, dir string) (err error)
 // A scheduler runs a job that hangs with a lock, and then a job that waits for that lock.
 type scheduler struct {
 	client   *client.Client
-	options  []client.SessionOption
+	labels   map[string]string
 	stopping bool
 	stopped  chan struct{}
 }
@@ -147,6 +142,6 @@ func (s *scheduler) spawn(
 	if s.stopping {
 		return
 	}
-	task := job.Task{Name: name, Locks: []client.Claim{lock}, Func: work}
-	ctx.Spawn(actor.PropsFromProducer(job.Run(s.client, task, s.options...)))
+	task := job.Task{Name: name, Locks: []client.Claim{lock}, TTL: *ttl, Metadata: s.labels, Func: work}
+	ctx.Spawn(actor.PropsFromProducer(job.Run(s.client, task)))
 }

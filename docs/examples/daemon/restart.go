@@ -8,8 +8,13 @@ import (
 	"os"
 	"path/filepath"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/leasekeeper/lkactor/actors/client"
 )
+
+// maxRevoking limits the revocations in flight. Concurrent ones share a write to the journal.
+const maxRevoking = 64
 
 // replacePreviousRun ends the sessions of the last process that used dir, and returns a new run ID
 // for this one. Call it once, after durable.Open has locked dir.
@@ -19,17 +24,25 @@ func replacePreviousRun(ctx context.Context, c *client.Client, dir string) (runI
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", err
 	}
+	var revocations errgroup.Group
+	revocations.SetLimit(maxRevoking)
 	for session, err := range c.Sessions(ctx, "") {
 		if err != nil {
-			return "", err
+			return "", errors.Join(err, revocations.Wait())
 		}
-		run, labeled := session.Info.Metadata["run"]
-		if labeled && run == string(previous) {
+		if run, labeled := session.Info.Metadata["run"]; !labeled || run != string(previous) {
+			continue
+		}
+		revocations.Go(func() error {
 			_, err := c.RevokeSession(ctx, session.Info.Id, true)
-			if err != nil && !errors.Is(err, client.ErrSessionNotFound) {
-				return "", err
+			if errors.Is(err, client.ErrSessionNotFound) {
+				return nil
 			}
-		}
+			return err
+		})
+	}
+	if err := revocations.Wait(); err != nil {
+		return "", err
 	}
 	runID = rand.Text()
 	return runID, os.WriteFile(file, []byte(runID), 0o600)

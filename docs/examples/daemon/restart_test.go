@@ -18,7 +18,9 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/durable"
+	"github.com/leasekeeper/lkactor/actors/job"
 	"github.com/leasekeeper/lkactor/actors/locktest"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 func check(t *testing.T, err error) {
@@ -95,6 +97,41 @@ func TestInterruptedReplacementIsRepeated(t *testing.T) {
 		}
 		newRun(t, env.Client, dir)
 		wantSessions(t, env.Client)
+	})
+}
+
+// slowRevocations is a transport on which each revocation takes syncTime.
+type slowRevocations struct{ client.Transport }
+
+const syncTime = 4 * time.Millisecond
+
+func (s slowRevocations) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Response, error) {
+	if req.GetRevokeSession() != nil {
+		time.Sleep(syncTime)
+	}
+	return s.Transport.RoundTrip(ctx, req)
+}
+
+func TestRevocationsAreConcurrentAndBounded(t *testing.T) {
+	locktest.Run(t, func(t *testing.T, env *locktest.Env) {
+		engine, err := actors.Start(env.System, actors.Config{})
+		check(t, err)
+		defer engine.Stop(t.Context())
+		c := client.New(slowRevocations{job.NewTransport(env.System, engine.PID())})
+		defer c.Close()
+
+		const rounds = 3
+		dir := t.TempDir()
+		runID := newRun(t, c, dir)
+		for range rounds * maxRevoking {
+			open(t, c, "dead", runID)
+		}
+		start := time.Now()
+		newRun(t, c, dir)
+		if took := time.Since(start); took != rounds*syncTime {
+			t.Errorf("took %v, want %v", took, rounds*syncTime)
+		}
+		wantSessions(t, c)
 	})
 }
 

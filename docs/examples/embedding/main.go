@@ -47,7 +47,7 @@ func (e export) run(ctx context.Context, g *client.Group) error {
 type scheduler struct {
 	client  *client.Client
 	pending []job.Task
-	running int
+	running map[*actor.PID]job.Task // by PID, because names need not be unique
 	results []*job.Done
 	stopped chan struct{}
 }
@@ -57,7 +57,7 @@ func (s *scheduler) Receive(ctx actor.Context) {
 	case *actor.Started:
 		s.startJobs(ctx)
 	case *job.Done:
-		s.running--
+		delete(s.running, msg.PID)
 		s.results = append(s.results, msg)
 		s.startJobs(ctx)
 	case *actor.Stopping, *actor.Restarting:
@@ -68,19 +68,19 @@ func (s *scheduler) Receive(ctx actor.Context) {
 }
 
 func (s *scheduler) startJobs(ctx actor.Context) {
-	for s.running < maxRunning && len(s.pending) > 0 {
-		ctx.Spawn(actor.PropsFromProducer(job.Run(s.client, s.pending[0])))
+	for len(s.running) < maxRunning && len(s.pending) > 0 {
+		pid := ctx.Spawn(actor.PropsFromProducer(job.Run(s.client, s.pending[0])))
+		s.running[pid] = s.pending[0]
 		s.pending = s.pending[1:]
-		s.running++
 	}
-	if s.running == 0 {
+	if len(s.running) == 0 {
 		ctx.Stop(ctx.Self())
 	}
 }
 
 // runAll returns the results in the order in which the jobs ended. Canceling ctx stops the jobs.
 func runAll(ctx context.Context, system *actor.ActorSystem, c *client.Client, tasks []job.Task) []*job.Done {
-	s := &scheduler{client: c, pending: tasks, stopped: make(chan struct{})}
+	s := &scheduler{client: c, pending: tasks, running: map[*actor.PID]job.Task{}, stopped: make(chan struct{})}
 	noRestarts := actor.WithSupervisor(actor.NewOneForOneStrategy(0, 0, actor.DefaultDecider))
 	pid := system.Root.Spawn(actor.PropsFromProducer(func() actor.Actor { return s }, noRestarts))
 	unregister := context.AfterFunc(ctx, func() { system.Root.Stop(pid) })
@@ -100,7 +100,8 @@ func randomExport(i int) export {
 func main() {
 	ctx := context.Background()
 	system := actor.NewActorSystem()
-	engine, err := actors.Start(system, actors.Config{})
+	// With this floor, tokens keep increasing when the program is restarted.
+	engine, err := actors.Start(system, actors.Config{TokenFloor: actors.AutoTokenFloor})
 	if err != nil {
 		log.Fatal(err)
 	}

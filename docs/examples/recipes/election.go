@@ -13,18 +13,15 @@ import (
 func Campaign(ctx context.Context, c *client.Client, lock, address string,
 	lead func(context.Context, client.Token) error,
 ) error {
-	session, err := c.NewSession(ctx, "candidate", client.Metadata(map[string]string{"address": address}))
-	if err != nil {
-		return err
+	candidate := client.Job{
+		Name:     "candidate",
+		Locks:    []client.Claim{client.Lock(lock)},
+		Metadata: map[string]string{"address": address},
 	}
-	defer session.Close()
-	return session.Transact(ctx, func(ctx context.Context, locks *client.Group) error {
-		lease, err := locks.Acquire(ctx, lock)
-		if err != nil {
-			return err
-		}
-		return lead(ctx, lease.Token())
+	_, err := c.Run(ctx, candidate, func(ctx context.Context, g *client.Group) error {
+		return lead(ctx, g.Lease(lock).Token())
 	})
+	return err
 }
 
 // ErrNoLeader means that no candidate holds the lock.

@@ -48,8 +48,9 @@ func (s *scheduler) Receive(ctx actor.Context) {
 
 func (s *scheduler) startJobs(ctx actor.Context) {
 	for s.running < maxRunning && len(s.pending) > 0 {
-		producer := job.Run(s.client, s.pending[0], client.SessionTTL(s.ttl))
-		ctx.Spawn(actor.PropsFromProducer(producer))
+		task := s.pending[0]
+		task.TTL = s.ttl
+		ctx.Spawn(actor.PropsFromProducer(job.Run(s.client, task)))
 		s.pending = s.pending[1:]
 		s.running++
 	}

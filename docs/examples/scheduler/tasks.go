@@ -66,7 +66,7 @@ func (w *workload) export(i int) job.Task {
 		client.Lock(fmt.Sprint("tables/", i%tables)),
 		client.Lock("warehouse", client.Limit(connections)),
 	}
-	return job.Task{Name: name, Locks: locks, Timeout: time.Hour, Func: run}
+	return job.Task{Name: name, Locks: locks, Wait: time.Hour, Func: run}
 }
 
 // transfers returns two tasks that lock two accounts in opposite order. job.Run repeats the victim.
