@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"os"
 	"runtime/pprof"
 	"strings"
 	"testing"
@@ -203,7 +204,7 @@ func TestLoggerAndMeter(t *testing.T) {
 			`cycle="b waits for a on L, a waits for b on M" session=b`,
 			`"revoked a lease" lock=L token=1 force=true`,
 			"engine stopped",
-			`WARN msg="lease expired" lock=N token=1 cause=expired host="" ttl=15s keepalive_gap=`,
+			`WARN msg="lease expired" lock=N token=1 cause=expired host=` + must(os.Hostname()) + " ttl=15s keepalive_gap=",
 		} {
 			if !strings.Contains(log.String(), want) {
 				t.Errorf("the log does not contain %s:\n%s", want, &log)
@@ -297,15 +298,18 @@ func TestEventsAreLoggedAtALimitedRate(t *testing.T) {
 		var log strings.Builder
 		logger := slog.New(slog.NewTextHandler(&log, nil))
 		_, c := start(t, actors.Config{Logger: logger})
-		for range 300 {
+		for i := range 301 {
+			if i == 300 {
+				time.Sleep(time.Second)
+			}
 			s := must(c.NewSession(t.Context(), "a"))
 			l := must(s.Acquire(t.Context(), "L"))
 			must(c.Revoke(t.Context(), "L", l.Token(), true))
 			synctest.Wait()
 		}
 		got := strings.Count(log.String(), `msg="revoked a lease"`)
-		if got != 100 || !strings.Contains(log.String(), "too many") {
-			t.Errorf("got %d records, want the first 100 and a warning", got)
+		if got != 101 || !strings.Contains(log.String(), "suppressed=200") {
+			t.Errorf("got %d records, want the first 100, and one that counts the others", got)
 		}
 	})
 }

@@ -9,8 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/time/rate"
-
+	"github.com/leasekeeper/lkactor/actors/internal/throttle"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/feed"
@@ -20,9 +19,9 @@ import (
 const (
 	// maxPendingRecords is the number of log records that may wait for a slow handler.
 	maxPendingRecords = 256
-	// Each user's events of one kind are logged at eventsPerSecond, after a burst of eventBurst.
-	eventsPerSecond = 2
-	eventBurst      = 100
+	// Each user's events of one kind are logged once per eventInterval, after a burst of eventBurst.
+	eventInterval = 500 * time.Millisecond
+	eventBurst    = 100
 )
 
 // An engineLog writes records on a goroutine of its own, so that a full pipe or a slow disk cannot
@@ -34,16 +33,10 @@ type engineLog struct {
 	dropped atomic.Int64
 	done    chan struct{}
 
-	limitWarnings rate.Sometimes
-	eventWarnings rate.Sometimes
-	eventLimits   map[eventKey]*rate.Limiter // only the sequencer's goroutine uses it
-}
-
-// An eventKey identifies the events that share a rate limit, so that one user's flood of events
-// cannot hide those of other users.
-type eventKey struct {
-	message string
-	user    string
+	// These are throttled. Events count per user, so that one user's flood cannot hide those of others.
+	events      *slog.Logger
+	revocations *slog.Logger // these count for the user who revoked, not the owner of the lease
+	rejections  *slog.Logger
 }
 
 func newEngineLog(out *slog.Logger) *engineLog {
@@ -51,14 +44,14 @@ func newEngineLog(out *slog.Logger) *engineLog {
 		out = slog.New(slog.DiscardHandler)
 	}
 	l := &engineLog{
-		out:           out,
-		pending:       make(chan func(), maxPendingRecords),
-		done:          make(chan struct{}),
-		limitWarnings: rate.Sometimes{Interval: time.Second},
-		eventWarnings: rate.Sometimes{Interval: time.Second},
-		eventLimits:   make(map[eventKey]*rate.Limiter),
+		out:     out,
+		pending: make(chan func(), maxPendingRecords),
+		done:    make(chan struct{}),
 	}
 	l.Logger = slog.New(asyncHandler{out.Handler(), l})
+	l.events = throttle.Logger(l.Logger, throttle.Config{Burst: eventBurst, Interval: eventInterval, Per: "user"})
+	l.revocations = throttle.Logger(l.Logger, throttle.Config{Burst: eventBurst, Interval: eventInterval, Per: "by"})
+	l.rejections = throttle.Logger(l.Logger, throttle.Config{Burst: 1, Interval: time.Second})
 	go l.writePending(out)
 	return l
 }
@@ -95,12 +88,12 @@ func (l *engineLog) event(e *lease.Event, silence feed.Silence) {
 			}
 			cycle = append(cycle, edge)
 		}
-		l.logEvent(e, slog.LevelInfo, "aborted a deadlock victim", "cycle", strings.Join(cycle, ", "))
+		l.events.Info("aborted a deadlock victim", withSession(e, "cycle", strings.Join(cycle, ", "))...)
 	case e.Cause == lease.CauseRevoked && e.Granted():
 		// A forced revocation ends the lease at once, so its event is EventLeaseEnded (N9).
 		force := e.Type != lease.EventRevoked
-		l.logEvent(e, slog.LevelInfo, "revoked a lease",
-			"lock", e.Lock, "token", e.Token, "force", force, "by", e.Detail.User)
+		l.revocations.Info("revoked a lease",
+			withSession(e, "lock", e.Lock, "token", e.Token, "force", force, "by", e.Detail.User)...)
 	case e.IsExpiry():
 		ttl := e.Detail.SessionTTL
 		if e.Cause == lease.CauseExpired && e.Deadline <= e.At {
@@ -113,36 +106,17 @@ func (l *engineLog) event(e *lease.Event, silence feed.Silence) {
 		if silence.Downtime > 0 {
 			args = append(args, "outage", silence.Downtime.Round(time.Millisecond))
 		}
-		l.logEvent(e, slog.LevelWarn, "lease expired", args...)
+		l.events.Warn("lease expired", withSession(e, args...)...)
 	}
 }
 
-// logEvent logs a record about e and its session, unless the user has exceeded the rate limit.
-func (l *engineLog) logEvent(e *lease.Event, level slog.Level, message string, args ...any) {
-	if !l.Enabled(context.Background(), level) {
-		return
-	}
-
-	key := eventKey{message: message, user: e.Client.User}
-	if e.Cause == lease.CauseRevoked {
-		key.user = e.Detail.User // the user who revoked, not the owner of the lease
-	}
-	if l.eventLimits[key] == nil {
-		l.eventLimits[key] = rate.NewLimiter(eventsPerSecond, eventBurst)
-	}
-	if !l.eventLimits[key].Allow() {
-		l.eventWarnings.Do(func() {
-			l.Warn("too many events to log", "event", message, "user", key.user)
-		})
-		return
-	}
-
-	args = append(args, "session", e.Client.Name, "session_id", e.Client.ID)
-	l.Log(context.Background(), level, message, args...)
+// withSession returns args, followed by the attributes that identify the session of e.
+func withSession(e *lease.Event, args ...any) []any {
+	return append(args, "session", e.Client.Name, "session_id", e.Client.ID, "user", e.Client.User)
 }
 
 func (l *engineLog) limit(user string, err error) {
-	l.limitWarnings.Do(func() { l.Warn("rejecting requests", "user", user, "error", err.Error()) })
+	l.rejections.Warn("rejecting requests", "user", user, "error", err.Error())
 }
 
 // stopped closes the log and writes its final record. The record bypasses the queue so that it is

@@ -131,7 +131,8 @@ func New(engine *actors.Engine, config Config) *Server {
 	s.member, _ = s.engine.Journal().(member)
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.conns = newConns()
-	s.warnings = throttle.Logger(config.Logger, warningBurst, warningInterval)
+	s.warnings = throttle.Logger(config.Logger,
+		throttle.Config{Level: slog.LevelWarn, Burst: warningBurst, Interval: warningInterval})
 
 	open := http.NewServeMux()
 	protected := http.NewServeMux()
