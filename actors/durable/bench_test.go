@@ -34,7 +34,7 @@ func (m *testMember) holdLocks(n int) {
 
 // startInline starts a single server without lock actors or automatic snapshots.
 func startInline(b *testing.B, dir string, o Config) *testMember {
-	o.snapshotBytes = math.MaxInt
+	o.snapshotBytes = every(math.MaxInt)
 	m, err := tryStart(b, dir, o, actors.Config{Inline: true})
 	must(b, err)
 	return m

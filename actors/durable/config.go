@@ -53,7 +53,7 @@ type Config struct {
 
 	// Tests use these to control the disk; see store.Options and node.Config.
 	disk          func(write func() error) error
-	snapshotBytes int
+	snapshotBytes func() int
 	// Tests use this to make a member report a wrong time to the others.
 	clockOffset time.Duration
 	// Tests use this to see the entries that are applied.

@@ -147,6 +147,8 @@ type testMember struct {
 	t      testing.TB
 	engine testEngine
 	reader metric.Reader // set for the members of a cluster
+
+	snapshots *snapshotTrigger
 }
 
 // A testEngine is an engine that also takes requests as it does from a server.
@@ -186,11 +188,12 @@ func newSystem(t testing.TB) *actor.ActorSystem {
 // startEngine starts an engine on an open journal. It closes the journal if that fails.
 func startEngine(t testing.TB, j *Journal, config actors.Config) (*testMember, error) {
 	config.Journal = j
+	snapshots := newSnapshotTrigger(j)
 	engine, err := actors.Start(newSystem(t), config)
 	if err != nil {
 		return nil, errors.Join(err, j.Close())
 	}
-	m := &testMember{backend: backend{j}, parts: j.running.Load(), dir: j.store.Dir(), t: t}
+	m := &testMember{backend: backend{j}, parts: j.running.Load(), dir: j.store.Dir(), t: t, snapshots: snapshots}
 	m.engine = testEngine{engine, opaque.Open(engine)}
 	t.Cleanup(func() { _ = m.shutDown() })
 	return m, nil
@@ -279,9 +282,6 @@ func (m *testMember) applied() uint64 {
 	synctest.Wait()
 	return m.parts.node.Progress().Applied
 }
-
-// snapshot waits until the member has a snapshot of its current state.
-func (m *testMember) snapshot(ctx context.Context) error { return m.parts.node.TakeSnapshot(ctx) }
 
 // records returns the member's whole state, starting with the EngineState.
 func (m *testMember) records() []*pb.SnapshotRecord {

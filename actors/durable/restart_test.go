@@ -134,7 +134,7 @@ func TestAbandonedSessionsExpireTogetherAfterRestart(t *testing.T) {
 func TestLogIsCompacted(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m := start(t, tempDir(t), Config{snapshotBytes: 2 << 10})
+		m := start(t, tempDir(t), Config{snapshotBytes: every(2 << 10)})
 		for range 100 {
 			m.acquire("L")
 			synctest.Wait()

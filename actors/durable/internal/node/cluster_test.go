@@ -87,7 +87,7 @@ func newHarness(t *testing.T) *harness {
 		Store:         s,
 		Machine:       h.machine,
 		Timeout:       timeout,
-		SnapshotBytes: snapshotBytes,
+		SnapshotBytes: func() int { return snapshotBytes },
 		Logger:        slog.New(slog.DiscardHandler),
 		Fail: func(err error) {
 			if h.Stopped() {

@@ -7,6 +7,8 @@
 //	events ─▶ Ready                                ├─▶ write and sync ─▶ send ─▶ apply ─▶ Advance
 //	             └─────────────────────────────────┘
 //
+// loop.go handles the events, ready.go has these steps, and leadership.go begins and ends a term.
+//
 // All steps are synchronous. Raft also offers asynchronous writes, but they would let a leader with
 // a stalled disk or a hung state machine go on sending heartbeats, and something else would have to
 // replace it. Here its heartbeats stop, and an ordinary election follows.

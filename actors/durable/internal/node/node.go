@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -84,9 +83,9 @@ type Config struct {
 	Machine StateMachine
 	// Timeout is the election timeout.
 	Timeout time.Duration
-	// SnapshotBytes is how much the log grows between snapshots. If it is 0, that depends on the
-	// size of the state.
-	SnapshotBytes int
+	// SnapshotBytes returns how much the log grows between snapshots. The loop calls it after each
+	// batch of events. If it is nil or returns 0, that depends on the size of the state.
+	SnapshotBytes func() int
 	Logger        *slog.Logger
 	// Fail is called with the failure that stops the node, before any caller learns of the stop. It
 	// must not block.
@@ -306,34 +305,5 @@ func (n *Node) TransferLeader(ctx context.Context, view *View, to uint64) error 
 		return errors.New("the leader has not changed: the member did not take over, or another transfer is in progress")
 	case <-ctx.Done():
 		return ctx.Err()
-	}
-}
-
-// TakeSnapshot makes the loop write a snapshot, and waits until there is one with all entries that
-// have been applied. It is for tests and benchmarks: the loop takes snapshots by itself.
-func (n *Node) TakeSnapshot(ctx context.Context) error {
-	var wanted uint64
-	for {
-		exists := make(chan bool, 1)
-		err := n.post(ctx, func(l *loop) error {
-			wanted = cmp.Or(wanted, l.applied.Index) // Progress can lag behind a response
-			l.snapshots.wanted = max(l.snapshots.wanted, wanted)
-			exists <- l.config.Store.Newest().Index >= wanted
-			return nil
-		})
-		if err != nil {
-			return err
-		}
-		select {
-		case ok := <-exists:
-			if ok {
-				return nil
-			}
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-n.ctx.Done():
-			return ErrStopped
-		}
-		time.Sleep(changePollInterval)
 	}
 }

@@ -32,19 +32,21 @@ type snapshotter struct {
 	*Node
 	workers sync.WaitGroup
 
-	logBytes int    // applied since the last snapshot began
-	wanted   uint64 // an index that a snapshot must reach
+	logBytes int // applied since the last snapshot began
 	writing  bool
 }
 
 // isDue reports whether a snapshot must begin.
 func (s *snapshotter) isDue() bool {
 	newest := s.config.Store.Newest()
-	interval := s.config.SnapshotBytes
+	interval := 0
+	if s.config.SnapshotBytes != nil {
+		interval = s.config.SnapshotBytes()
+	}
 	if interval == 0 {
 		interval = int(min(max(newest.Size()/2, minSnapshotBytes), maxSnapshotBytes))
 	}
-	isNeeded := s.logBytes >= interval || newest.Index < s.wanted || !listsAll(newest, s.Members())
+	isNeeded := s.logBytes >= interval || !listsAll(newest, s.Members())
 	return isNeeded && !s.writing
 }
 
