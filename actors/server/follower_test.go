@@ -176,7 +176,7 @@ func TestBatchSendsEachLaterResponseAtOnce(t *testing.T) {
 		next := <-stream
 		next().ok("items.0.index=0", "items.1.response.error.reason=REASON_NOT_LOGGED", "items.2=<nil>")
 		synctest.Wait()
-		if n, _ := h.server.usageOf("user").memory.Used(); n != 0 {
+		if n := h.server.usageOf("user").memory.Shared.Load(); n != 0 {
 			t.Errorf("the parked requests occupy %d bytes", n)
 		}
 

@@ -58,13 +58,12 @@ func (r reply) exceeds(limit string) {
 func (h *harness) checkIdle(user string) {
 	h.t.Helper()
 	usage := h.server.usageOf(user)
-	shared, reserved := usage.memory.Used()
 	for name, n := range map[string]int{
 		"regular calls":  usage.calls[regularCall].Load(),
 		"mixed calls":    usage.calls[mixedCall].Load(),
 		"watches":        usage.watches.Load(),
-		"shared bytes":   shared,
-		"reserved bytes": reserved,
+		"shared bytes":   usage.memory.Shared.Load(),
+		"reserved bytes": usage.memory.Reserve.Load(),
 	} {
 		if n != 0 {
 			h.t.Errorf("%s: got %d, want 0", name, n)
@@ -344,7 +343,7 @@ func TestParkedCallUsesNoBuffer(t *testing.T) {
 		h.hold("L")
 		go h.call("Acquire", acquireJSON, h.open("waiter"), 1, "L")
 		synctest.Wait()
-		if n, _ := h.server.usageOf("user").memory.Used(); n != 0 {
+		if n := h.server.usageOf("user").memory.Shared.Load(); n != 0 {
 			t.Errorf("the call occupies %d bytes", n)
 		}
 	})

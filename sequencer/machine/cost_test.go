@@ -221,7 +221,7 @@ func TestS_CostOfSkipping(t *testing.T) {
 		m := NewLive()
 		id := ""
 		apply := func(req *pb.Request) {
-			resp, _ := m.ApplyWithEvents(&pb.Command{NewSessionId: id, Kind: &pb.Command_Request{Request: req}})
+			resp := m.Apply(&pb.Command{NewSessionId: id, Kind: &pb.Command_Request{Request: req}})
 			if err := resp.GetError(); err != nil {
 				t.Fatal(err)
 			}

@@ -6,7 +6,6 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/lockactor/record"
-	"github.com/leasekeeper/lkactor/sequencer/internal/wire"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
@@ -82,18 +81,6 @@ func (m *Machine) Apply(cmd *pb.Command) *pb.Response {
 		return request.Invalid("kind", "must be set").Response()
 	}
 	return nil
-}
-
-// ApplyWithEvents is like [Machine.Apply], but also returns all the events that the command causes.
-// It does not call the observer.
-func (m *Machine) ApplyWithEvents(cmd *pb.Command) (resp *pb.Response, events []*pb.Event) {
-	previous := m.observer
-	defer m.Observe(previous)
-	m.Observe(Observer{Event: func(e *lease.Event) {
-		events = append(events, wire.Event(e, m.live.revision, m.live.epoch))
-	}})
-	resp = m.Apply(cmd)
-	return resp, events
 }
 
 // applyRequest checks a request and passes it to its handler.

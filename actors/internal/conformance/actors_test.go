@@ -20,6 +20,7 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
+	"github.com/leasekeeper/lkactor/sequencer/machine/machinetest"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
@@ -161,7 +162,7 @@ func (j *journal) Start(replica *sequencer.Replica) error {
 func (j *journal) Append(p *pb.Proposal) error {
 	j.mu.Lock()
 	for _, cmd := range p.Commands {
-		_, events := j.follower.ApplyWithEvents(cmd)
+		_, events := machinetest.Apply(j.follower, cmd)
 		j.emitted = append(j.emitted, events...)
 		j.applied++
 		j.lastTime = time.Duration(cmd.Time)

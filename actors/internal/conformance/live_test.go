@@ -13,6 +13,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/internal/reference"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
+	"github.com/leasekeeper/lkactor/sequencer/machine/machinetest"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/query"
 )
@@ -87,7 +88,7 @@ type recorder struct {
 func (r *recorder) apply(cmd *pb.Command) outcome {
 	var events []*pb.Event
 	response := allPages(cmd, func(cmd *pb.Command) *pb.Response {
-		resp, caused := r.machine.ApplyWithEvents(cmd)
+		resp, caused := machinetest.Apply(r.machine, cmd)
 		events = append(events, caused...)
 		// A server logs no queries, but a generated log has them.
 		if req := cmd.GetRequest(); req != nil && resp == nil {

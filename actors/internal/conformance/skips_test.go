@@ -7,6 +7,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/lockactor/record"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
+	"github.com/leasekeeper/lkactor/sequencer/machine/machinetest"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -28,9 +29,9 @@ func TestN13_N14_OldOrFinishedWorkIsNeverGranted(t *testing.T) {
 				continue
 			}
 			// What expires before the command may still be granted.
-			_, events := m.ApplyWithEvents(&pb.Command{Time: cmd.Time, Kind: &pb.Command_Tick_{Tick: &pb.Command_Tick{}}})
+			_, events := machinetest.Apply(m, &pb.Command{Time: cmd.Time, Kind: &pb.Command_Tick_{Tick: &pb.Command_Tick{}}})
 			expiries := len(events)
-			resp, caused := m.ApplyWithEvents(cmd)
+			resp, caused := machinetest.Apply(m, cmd)
 			var marked work
 			if resp.GetMarkDone() != nil {
 				marked = work{req.GetMarkDone().Lock, req.GetMarkDone().Once}

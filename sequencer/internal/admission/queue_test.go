@@ -11,7 +11,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/access"
-	"github.com/leasekeeper/lkactor/sequencer/internal/machinetest"
+	"github.com/leasekeeper/lkactor/sequencer/machine/machinetest"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -214,7 +214,7 @@ func TestFailAnswersOnlyQueuedCalls(t *testing.T) {
 // markDone applies a MarkDone of the given user to lock L, which must have issued token 1.
 func (h *harness) markDone(user, value string) {
 	req := parse(h.t, fmt.Sprintf("mark_done{lock:'L' token:1 once:%q}", value))
-	resp, _ := h.fleet.ApplyWithEvents(&pb.Command{User: user, Kind: &pb.Command_Request{Request: req}})
+	resp := h.fleet.Apply(&pb.Command{User: user, Kind: &pb.Command_Request{Request: req}})
 	if err := resp.GetError(); err != nil {
 		h.t.Fatal(err)
 	}

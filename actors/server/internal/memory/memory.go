@@ -47,13 +47,10 @@ const (
 // An Account counts the bytes in one user's buffers. Its zero value is empty. It is safe for
 // concurrent use.
 type Account struct {
-	// Reserved calls use reserved once shared is full. Other calls never use reserved, so it stays
-	// available even if they push shared over the limit.
-	shared, reserved gauge.Gauge
+	// Reserved calls use Reserve once Shared is full. Other calls never use it, so it stays available
+	// even if they push Shared over the limit. Only buffers may change either.
+	Shared, Reserve gauge.Gauge
 }
-
-// Used returns the bytes in use outside the reserve, and in it.
-func (a *Account) Used() (shared, reserved int) { return a.shared.Load(), a.reserved.Load() }
 
 // NewBuffer returns an empty buffer for a call, whose user has the given quota.
 func (a *Account) NewBuffer(quota access.Quota) Buffer {
@@ -146,8 +143,8 @@ func (b *Buffer) MoveTo(other *Buffer) {
 // Release frees all bytes in b, which can then be used again.
 func (b *Buffer) Release() {
 	shared := b.size - b.reserved
-	b.account.shared.Add(-shared)
-	b.account.reserved.Add(-b.reserved)
+	b.account.Shared.Add(-shared)
+	b.account.Reserve.Add(-b.reserved)
 	b.size = 0
 	b.reserved = 0
 }
@@ -159,11 +156,11 @@ func (b *Buffer) grow(n int, mayReserve bool) *pb.Error {
 		b.force(n)
 		return nil
 	}
-	if b.account.shared.TryAdd(n, b.limit) {
+	if b.account.Shared.TryAdd(n, b.limit) {
 		b.size += n
 		return nil
 	}
-	if !mayReserve || !b.account.reserved.TryAdd(n, b.limit) {
+	if !mayReserve || !b.account.Reserve.TryAdd(n, b.limit) {
 		return access.OverloadError("buffered_bytes", b.limit)
 	}
 	b.size += n
@@ -173,6 +170,6 @@ func (b *Buffer) grow(n int, mayReserve bool) *pb.Error {
 
 // force adds n bytes without checking the limit.
 func (b *Buffer) force(n int) {
-	b.account.shared.Add(n)
+	b.account.Shared.Add(n)
 	b.size += n
 }

@@ -21,7 +21,7 @@ func fullAccount() *Account {
 
 func wantUsed(t *testing.T, a *Account, wantShared, wantReserved int) {
 	t.Helper()
-	if shared, reserved := a.Used(); shared != wantShared || reserved != wantReserved {
+	if shared, reserved := a.Shared.Load(), a.Reserve.Load(); shared != wantShared || reserved != wantReserved {
 		t.Errorf("%d and %d bytes are in use, want %d and %d", shared, reserved, wantShared, wantReserved)
 	}
 }
@@ -48,7 +48,7 @@ func TestReadBody(t *testing.T) {
 		"reserved":                  {fullAccount(), SmallBytes, true, ""},
 		"too large for the reserve": {fullAccount(), 3 * MaxReservedBodyBytes, true, "buffered_bytes"},
 	} {
-		before, _ := c.account.Used()
+		before := c.account.Shared.Load()
 		for _, length := range []int64{int64(c.size), -1} {
 			b := newBuffer(c.account)
 			body, err := b.ReadBody(strings.NewReader(strings.Repeat("x", c.size)), length, c.mayReserve)

@@ -1,4 +1,4 @@
-// Package machinetest drives a live machine in the tests of the sequencer's packages.
+// Package machinetest drives a live machine in tests. It is plumbing, with no compatibility promise.
 package machinetest
 
 import (
@@ -10,9 +10,20 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/internal/wire"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
+
+// Apply applies cmd to m, and also returns the events that it causes. m must have no observer.
+func Apply(m *machine.Machine, cmd *pb.Command) (resp *pb.Response, events []*pb.Event) {
+	m.Observe(machine.Observer{Event: func(e *lease.Event) {
+		events = append(events, wire.Event(e, m.Stats().Revision, m.Epoch()))
+	}})
+	defer m.Observe(machine.Observer{})
+	resp = m.Apply(cmd)
+	return resp, events
+}
 
 // A Fleet applies the requests of many sessions to a machine. The ID of each session is its name.
 type Fleet struct {
