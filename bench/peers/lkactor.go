@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/bench/internal/harness"
 )
 
@@ -125,14 +124,17 @@ func (s *lkactorSession) acquireRetrying(ctx context.Context, lock string) error
 	return s.acquire(ctx, lock) // the client retries by itself
 }
 
+// deadlinePollInterval is how late hold may notice a renewal, which the client does not announce.
+const deadlinePollInterval = 500 * time.Millisecond
+
 func (s *lkactorSession) hold(renewed func(time.Time)) {
+	var last time.Time
 	for s.lease.Context().Err() == nil {
-		extended := client.NextExtension(s.lease)
-		renewed(s.lease.Deadline())
-		select {
-		case <-extended:
-		case <-s.lease.Context().Done():
+		if deadline := s.lease.Deadline(); deadline.After(last) {
+			last = deadline
+			renewed(deadline)
 		}
+		harness.Sleep(s.lease.Context(), deadlinePollInterval)
 	}
 }
 

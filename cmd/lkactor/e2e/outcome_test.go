@@ -35,7 +35,7 @@ func TestOutcomesOfRun(t *testing.T) {
 			sh.holder("--lock a")
 			job := sh.waiter("job", "--lock a")
 			job.signal(syscall.SIGTERM)
-			job.exits(-int(syscall.SIGTERM), "^$")
+			job.exits(128+int(syscall.SIGTERM), "^$")
 		},
 		"lost": func(sh *shell) {
 			job := sh.holder("--lock a")

@@ -20,7 +20,6 @@ import (
 	"github.com/leasekeeper/lkactor/actors/durable"
 	"github.com/leasekeeper/lkactor/actors/job"
 	"github.com/leasekeeper/lkactor/actors/locktest"
-	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 func check(t *testing.T, err error) {
@@ -105,7 +104,7 @@ type slowRevocations struct{ client.Transport }
 
 const syncTime = 4 * time.Millisecond
 
-func (s slowRevocations) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Response, error) {
+func (s slowRevocations) RoundTrip(ctx context.Context, req *client.Request) (*client.Response, error) {
 	if req.GetRevokeSession() != nil {
 		time.Sleep(syncTime)
 	}

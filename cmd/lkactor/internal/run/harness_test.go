@@ -175,7 +175,7 @@ func (h *harness) mustAcquire(args string) *heldLocks {
 // hold acquires a lock in a session named "other", and closes that session after d.
 func (h *harness) hold(lock string, d time.Duration, opts ...client.Option) *client.Session {
 	h.t.Helper()
-	s, err := h.client.NewSession(h.t.Context(), "other")
+	s, err := h.client.NewSession(h.t.Context(), "other", client.Metadata(map[string]string{"host": "w1"}))
 	check(h.t, err)
 	_, err = s.Acquire(h.t.Context(), lock, opts...)
 	check(h.t, err)
