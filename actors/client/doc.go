@@ -8,9 +8,15 @@
 //		return export(ctx, l.Token())
 //	})
 //
-// WithLock is shorthand for [Client.Run], which takes a [Job] with several locks, a name and a limit
-// on the wait. Package job runs the same jobs as actors. Open a [Session] of your own only for a
-// lease that does not begin and end with a function.
+// # Which call to use
+//
+//   - [Client.Run] runs a function under the locks of a [Job], and WithLock is its shorthand for one
+//     lock. Use Run for several locks, a name, a limit on the wait, or the [Result].
+//   - In a Proto.Actor scheduler, spawn Run of package job, which makes the same call in an actor.
+//   - Use [Client.NewSession] and [Session.Acquire] only for a lease that does not begin and end with
+//     a function.
+//
+// # Failures
 //
 // A lease can be lost at any time, so stop when the context is canceled, and pass [Lease.Token] to
 // the store that holds the data.
@@ -18,6 +24,6 @@
 // Calls are retried until the service responds or their context is done. The exceptions are
 // [Client.Write] and [Client.Delete], which are not idempotent.
 //
-// See docs/reference/rules.md for the exact rules, and docs/reference/protocol.md for the steps
-// that the client follows.
+// See docs/reference/outcomes.md for the ways in which a job can end, docs/reference/rules.md for the
+// exact rules, and docs/reference/protocol.md for the steps that the client follows.
 package client
