@@ -33,7 +33,7 @@ type engineLog struct {
 	dropped atomic.Int64
 	done    chan struct{}
 
-	// These are throttled. Events count per user, so that one user's flood cannot hide those of others.
+	// These are throttled. Events count per user, so that a flood cannot hide those of others.
 	events      *slog.Logger
 	revocations *slog.Logger // these count for the user who revoked, not the owner of the lease
 	rejections  *slog.Logger

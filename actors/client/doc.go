@@ -10,11 +10,11 @@
 //
 // # Which call to use
 //
-//   - [Client.Run] runs a function under the locks of a [Job], and WithLock is its shorthand for one
-//     lock. Use Run for several locks, a name, a limit on the wait, or the [Result].
+//   - [Client.Run] runs a function under the locks of a [Job], and WithLock is its shorthand for
+//     one lock. Use Run for several locks, a name, a limit on the wait, or the [Result].
 //   - In a Proto.Actor scheduler, spawn Run of package job, which makes the same call in an actor.
-//   - Use [Client.NewSession] and [Session.Acquire] only for a lease that does not begin and end with
-//     a function.
+//   - Use [Client.NewSession] and [Session.Acquire] only for a lease that does not begin and end
+//     with a function.
 //
 // # Failures
 //
@@ -24,6 +24,6 @@
 // Calls are retried until the service responds or their context is done. The exceptions are
 // [Client.Write] and [Client.Delete], which are not idempotent.
 //
-// See docs/reference/outcomes.md for the ways in which a job can end, docs/reference/rules.md for the
-// exact rules, and docs/reference/protocol.md for the steps that the client follows.
+// See docs/reference/outcomes.md for the ways in which a job can end, docs/reference/rules.md for
+// the exact rules, and docs/reference/protocol.md for the steps that the client follows.
 package client

@@ -82,7 +82,7 @@ func ranWith(option client.Option) func(*harness) {
 	}
 }
 
-// startOlderRival opens a session that holds M, asks for L after a second, and ends after 5 minutes.
+// startOlderRival opens a session that holds M, asks for L after 1 s, and ends after 5 minutes.
 func startOlderRival(h *harness) {
 	s, err := h.Client.NewSession(h.t.Context(), "older")
 	check(h.t, err)

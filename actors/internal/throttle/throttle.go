@@ -25,8 +25,8 @@ type Config struct {
 	Per string
 }
 
-// Logger returns a logger that drops the records that are repeated too often. If it has dropped some,
-// the next one has their number in the attribute "suppressed". The results of its With methods share
+// Logger returns a logger that drops records that repeat too often. If it has dropped some, the
+// next one has their number in the attribute "suppressed". The results of its With methods share
 // its limits.
 func Logger(logger *slog.Logger, config Config) *slog.Logger {
 	return slog.New(handler{logger.Handler(), &limits{config: config, kinds: make(map[kind]*repeats)}})

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// These are the rows of docs/reference/outcomes.md. A command cannot add a lock to its job, so it is
-// never interrupted as a deadlock victim.
+// These are the rows of docs/reference/outcomes.md. A command cannot add a lock to its job, so it
+// is never interrupted as a deadlock victim.
 func TestOutcomesOfRun(t *testing.T) {
 	const run = "lkactor run --lock a "
 	const locked = `^lkactor: "a" is locked\n.*\n$`

@@ -1,4 +1,5 @@
-// Package machinetest drives a live machine in tests. It is plumbing, with no compatibility promise.
+// Package machinetest drives a live machine in tests. It is plumbing, with no compatibility
+// promise.
 package machinetest
 
 import (
