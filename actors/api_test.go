@@ -36,6 +36,9 @@ func publicAPI(t *testing.T) []source {
 	return public
 }
 
+// isUnstable reports whether a comment exempts its function from the compatibility promise.
+func isUnstable(doc *ast.CommentGroup) bool { return strings.Contains(doc.Text(), "\n\nUnstable: ") }
+
 func hasUnexportedReceiver(decl ast.Decl) bool {
 	fn, ok := decl.(*ast.FuncDecl)
 	if !ok || fn.Recv == nil {
@@ -76,6 +79,10 @@ func TestExposedTypesHaveAliases(t *testing.T) {
 	for _, s := range files {
 		ast.Inspect(s.file, func(node ast.Node) bool {
 			switch node := node.(type) {
+			case *ast.FuncDecl:
+				return !isUnstable(node.Doc)
+			case *ast.Field:
+				return !isUnstable(node.Doc)
 			case *ast.ValueSpec:
 				node.Values = nil // they are not types
 			case *ast.SelectorExpr:

@@ -4,6 +4,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -142,6 +143,61 @@ func TestEngineAndServerLinkNoJournalOrGRPC(t *testing.T) {
 			t.Errorf("package actors or server links %s", name)
 		}
 	}
+}
+
+func TestTransportDoesNotDependOnTheClient(t *testing.T) {
+	for _, s := range sources(t) {
+		if path.Dir(s.path) != "actors/client/transport" {
+			continue
+		}
+		for _, name := range s.imports {
+			if strings.HasPrefix(name, module+"actors") && !strings.Contains(name, "/internal/") {
+				t.Errorf("%s must not import %s", s.path, name)
+			}
+		}
+	}
+}
+
+// Packages reach each other only through typed exports, which the compiler checks.
+func TestPackagesHaveNoBackDoors(t *testing.T) {
+	for _, s := range sources(t) {
+		if ast.IsGenerated(s.file) {
+			continue
+		}
+		for node := range ast.Preorder(s.file) {
+			switch node := node.(type) {
+			case *ast.FuncDecl:
+				if node.Name.Name == "init" && node.Recv == nil && s.usesOwnPackage(node) {
+					t.Errorf("%s: init must not use another package of this module", s.path)
+				}
+			case *ast.TypeAssertExpr:
+				if _, isFunc := node.Type.(*ast.FuncType); isFunc {
+					t.Errorf("%s: %s passes a function as any", s.path, types.ExprString(node))
+				}
+			case *ast.ValueSpec:
+				isAny := node.Type != nil && slices.Contains([]string{"any", "interface{}"}, types.ExprString(node.Type))
+				if isAny && slices.ContainsFunc(node.Names, (*ast.Ident).IsExported) {
+					t.Errorf("%s: give %s a type other than any", s.path, node.Names)
+				}
+			}
+		}
+	}
+}
+
+// usesOwnPackage reports whether code in s refers to another package of this module.
+func (s source) usesOwnPackage(code ast.Node) bool {
+	for node := range ast.Preorder(code) {
+		selector, ok := node.(*ast.SelectorExpr)
+		if !ok {
+			continue
+		}
+		for _, name := range s.imports {
+			if strings.HasPrefix(name, module) && path.Base(name) == types.ExprString(selector.X) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // filesIn returns the paths of all files below dir that have the given extension. It skips hidden

@@ -11,7 +11,6 @@ import (
 	"go.opentelemetry.io/otel/metric"
 
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/internal/opaque"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/access"
@@ -36,9 +35,12 @@ type Quota = access.Quota
 // A Journal stores an engine's commands before they are applied. The only implementation is the
 // *durable.Journal that durable.Open returns. It is an interface so that a program with an
 // in-memory engine does not link Raft.
-type Journal interface{ journalCarrier }
-
-type journalCarrier = opaque.Carrier[sequencer.Journal]
+type Journal interface {
+	// Backend returns the methods that the engine calls, or nil if the journal is not open.
+	//
+	// Unstable: it is exported for package durable, and any release may change it.
+	Backend() sequencer.Journal
+}
 
 // Config configures an [Engine]. The zero value is a working in-memory engine.
 type Config struct {
@@ -81,8 +83,6 @@ type Config struct {
 // A panic in any of its actors, or a journal failure, stops the engine. It is never restarted
 // automatically, because a restart without its state would repeat tokens.
 type Engine struct {
-	sequencerBox // for the server, which submits requests on behalf of its users
-
 	sequencer *sequencer.Handle
 	journal   sequencer.Journal
 	log       *engineLog
@@ -91,8 +91,6 @@ type Engine struct {
 	requestStop context.CancelFunc
 	finished    chan struct{} // closed when the actors, the journal and the logger have stopped
 }
-
-type sequencerBox = opaque.Box[*sequencer.Handle]
 
 // Start starts an engine in system. The caller must stop it; shutting down the system does not.
 // With a journal, Start does not wait for an election, and clients retry until there is a leader.
@@ -148,7 +146,6 @@ func start(system *actor.ActorSystem, config Config) (*Engine, error) {
 		return nil, err
 	}
 	e.sequencer = handle
-	e.sequencerBox = opaque.New(handle)
 
 	err = metrics.observe(handle, e.journal)
 	if err == nil && e.journal != nil {
@@ -174,7 +171,7 @@ func start(system *actor.ActorSystem, config Config) (*Engine, error) {
 	return e, nil
 }
 
-// journal returns what c.Journal carries, or nil for an in-memory engine. It rejects a journal that
+// journal returns the backend of c.Journal, or nil for an in-memory engine. It rejects a journal that
 // was never opened, because running in memory instead would repeat tokens.
 func (c Config) journal() (sequencer.Journal, error) {
 	if c.Journal == nil {
@@ -184,7 +181,7 @@ func (c Config) journal() (sequencer.Journal, error) {
 	if v := reflect.ValueOf(c.Journal); v.Kind() == reflect.Pointer && v.IsNil() {
 		return nil, fmt.Errorf("the journal is a nil %T; leave Config.Journal unset to run in memory", c.Journal)
 	}
-	journal := opaque.Open(c.Journal)
+	journal := c.Journal.Backend()
 	if journal == nil {
 		return nil, errors.New("the journal is not open; get one from durable.Open")
 	}
@@ -208,6 +205,12 @@ func (e *Engine) shutDown() {
 func (e *Engine) Client() *client.Client {
 	return client.New(loggingTransport{e.sequencer, e.log.Logger})
 }
+
+// Transport returns the [client.Transport] behind [Engine.Client]. It can also submit requests on
+// behalf of a user.
+//
+// Unstable: it is exported for package server and for tests, and any release may change it.
+func (e *Engine) Transport() *sequencer.Handle { return e.sequencer }
 
 // A loggingTransport passes the engine's logger to [client.New].
 type loggingTransport struct {

@@ -20,7 +20,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/durable"
-	"github.com/leasekeeper/lkactor/actors/internal/opaque"
+	"github.com/leasekeeper/lkactor/actors/testutil/journaltest"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/access"
@@ -79,7 +79,7 @@ func TestStartErrors(t *testing.T) {
 			"token_floor":          {TokenFloor: lease.MaxTokenFloor + 1},
 			"quota leases must be": {Quota: access.Quota{Leases: -1}},
 			"nil *durable.Journal": {Journal: (*durable.Journal)(nil)},
-			"disk full":            {Journal: opaque.New[sequencer.Journal](full)},
+			"disk full":            {Journal: journaltest.Wrap(full)},
 			"journal is not open":  {Journal: new(durable.Journal)},
 		} {
 			if _, err := actors.Start(system, config); err == nil || !strings.Contains(err.Error(), want) {
@@ -99,7 +99,7 @@ func TestStartRequiresASystem(t *testing.T) {
 func TestJournalFailureStopsTheEngine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		journal := new(brokenJournal)
-		engine, c := start(t, actors.Config{Journal: opaque.New[sequencer.Journal](journal)})
+		engine, c := start(t, actors.Config{Journal: journaltest.Wrap(journal)})
 		time.AfterFunc(time.Second, func() { journal.replica.Fail(io.ErrShortWrite) })
 		if _, err := c.NewSession(t.Context(), "a"); !errors.Is(err, client.ErrStopped) {
 			t.Errorf("NewSession: got %v, want ErrStopped", err)
@@ -172,7 +172,7 @@ func TestLoggerAndMeter(t *testing.T) {
 			{Op: &pb.Request_Acquire{Acquire: &pb.AcquireRequest{SessionId: a.ID(), Seq: 9, Lock: "N"}}},
 			{Op: &pb.Request_Revoke{Revoke: &pb.RevokeRequest{Lock: "N", Token: 1}}},
 		} {
-			must(opaque.Open(engine).RoundTrip(ctx, req))
+			must(engine.Transport().RoundTrip(ctx, req))
 		}
 		time.Sleep(time.Minute)
 
@@ -228,11 +228,11 @@ func TestLogBlamesAnOutageForAnExpiry(t *testing.T) {
 		}
 		run(func(engine *actors.Engine) {
 			open := &pb.Request{Op: &pb.Request_OpenSession{OpenSession: &pb.OpenSessionRequest{Name: "job"}}}
-			id := must(opaque.Open(engine).RoundTrip(t.Context(), open)).GetOpenSession().GetSessionId()
+			id := must(engine.Transport().RoundTrip(t.Context(), open)).GetOpenSession().GetSessionId()
 			acquire := &pb.AcquireRequest{SessionId: id, Seq: 1, Lock: "L"}
-			must(opaque.Open(engine).RoundTrip(t.Context(), &pb.Request{Op: &pb.Request_Acquire{Acquire: acquire}}))
+			must(engine.Transport().RoundTrip(t.Context(), &pb.Request{Op: &pb.Request_Acquire{Acquire: acquire}}))
 			time.Sleep(time.Second)
-			must(opaque.Open(engine).RoundTrip(t.Context(), open)) // the last command before the outage
+			must(engine.Transport().RoundTrip(t.Context(), open)) // the last command before the outage
 		})
 		time.Sleep(time.Minute)
 		run(func(*actors.Engine) { time.Sleep(time.Minute) })

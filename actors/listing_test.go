@@ -131,17 +131,26 @@ func (l listing) visit(fullName string) {
 		case *ast.ValueSpec:
 			l.add(d, name, d.keyword.String(), node.Type)
 		case *ast.FuncDecl:
-			if node.Recv == nil {
-				l.add(d, name, "", node.Type)
-			} else {
-				receiver := types.ExprString(node.Recv.List[0].Type)
-				l.add(d, name+"."+node.Name.Name, "("+receiver+")", node.Type)
-			}
+			l.addFunc(d, name, node)
 		case *ast.TypeSpec:
 			l.addType(d, name, node)
 			l.addMembers(d, name, node.Type)
 		}
 	}
+}
+
+// addFunc lists the function with the given name, or a method of the type with that name.
+func (l listing) addFunc(d declaration, name string, fn *ast.FuncDecl) {
+	receiver := ""
+	if fn.Recv != nil {
+		name += "." + fn.Name.Name
+		receiver = "(" + types.ExprString(fn.Recv.List[0].Type) + ")"
+	}
+	if isUnstable(fn.Doc) {
+		l.add(d, name, "unstable", nil)
+		return
+	}
+	l.add(d, name, receiver, fn.Type)
 }
 
 func (l listing) addType(d declaration, name string, spec *ast.TypeSpec) {
@@ -181,7 +190,9 @@ func (l listing) addMembers(d declaration, name string, typ ast.Expr) {
 			l.addEmbedded(d, name, member.Type)
 		}
 		for _, id := range member.Names {
-			if id.IsExported() {
+			if isUnstable(member.Doc) {
+				l.add(d, name+"."+id.Name, "unstable", nil)
+			} else if id.IsExported() {
 				l.add(d, name+"."+id.Name, "", member.Type)
 			}
 		}

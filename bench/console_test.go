@@ -20,7 +20,6 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/server"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -158,7 +157,7 @@ func (p consolePage) refresh(b *testing.B, address string) {
 func startBusyServer(b *testing.B, locks int) (address string, pages []consolePage) {
 	engine := startEngine(b, newSystem(b), actors.Config{})
 	send := func(req *pb.Request) *pb.Response {
-		resp, err := unsupported.Transport(engine).RoundTrip(b.Context(), req)
+		resp, err := engine.Transport().RoundTrip(b.Context(), req)
 		if err != nil || resp.GetError() != nil {
 			b.Fatal(err, resp)
 		}

@@ -9,6 +9,8 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/leasekeeper/lkactor/actors/client/transport"
+	"github.com/leasekeeper/lkactor/actors/internal/timing"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -77,12 +79,12 @@ func (s *Session) nextSeq() uint64 {
 // returns nil, the caller must end its turn by receiving from s.turn.
 func (s *Session) takeTurn(ctx context.Context) error {
 	if ctx.Err() != nil {
-		return contextError(ctx)
+		return timing.ContextError(ctx)
 	}
 	select {
 	case s.turn <- struct{}{}:
 	case <-ctx.Done():
-		return contextError(ctx)
+		return timing.ContextError(ctx)
 	case <-s.Done():
 		return s.Err()
 	}
@@ -140,7 +142,7 @@ func (s *Session) awaitGrant(
 			}
 			return nil, last, ErrLocked
 		case pb.AcquireStatus_ACQUIRE_STATUS_GRANTED:
-			l, err = s.addLease(s.leaseParent(ctx), req, last.Lease, r.sent)
+			l, err = s.addLease(s.leaseParent(ctx), req, last.Lease, r.Sent)
 			if err != nil {
 				return nil, last, err
 			}
@@ -200,15 +202,15 @@ func (s *Session) pollTimeout() time.Duration { return min(s.ttl/3, maxPoll) }
 
 // sendPoll runs one Acquire call, which the service parks for at most the given time. The call is
 // retried early if a keepalive response shows that the request's status has changed (step 6).
-func (s *Session) sendPoll(ctx context.Context, req *pb.AcquireRequest, parked time.Duration) (reply, error) {
+func (s *Session) sendPoll(ctx context.Context, req *pb.AcquireRequest, parked time.Duration) (transport.Reply, error) {
 	if req.NoWait {
 		parked = 0
 	} else if parked < s.pollTimeout() {
 		req = proto.CloneOf(req)
 		req.PollTimeout = durationpb.New(parked)
 	}
-	c := s.client.newCall(s.ctx, &pb.Request{Op: &pb.Request_Acquire{Acquire: req}}, s.retryAfter())
-	c.parked = parked
+	c := s.client.transport.NewCall(s.ctx, &pb.Request{Op: &pb.Request_Acquire{Acquire: req}}, s.retryAfter())
+	c.Parked = parked
 	s.mu.Lock()
 	s.poll = c
 	s.mu.Unlock()

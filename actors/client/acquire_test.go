@@ -17,7 +17,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/internal/logtest"
+	"github.com/leasekeeper/lkactor/actors/testutil/logtest"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/client/transport"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -28,10 +29,8 @@ type Transport interface {
 // A Client is a handle to a lock service. It is safe for concurrent use. Share one Client among all
 // sessions of a process, so that their requests can be batched.
 type Client struct {
-	transport Transport       // nil for a dialed client
-	network   *network        // nil unless the client was dialed
-	ctx       context.Context // canceled by Close
-	cancel    context.CancelCauseFunc
+	transport *transport.Client
+	ctx       context.Context // of the transport; canceled by Close
 	log       *slog.Logger
 	parents   []string // the IDs in pb.SessionsVariable
 	// keepAlives is a semaphore that limits the keepalives in progress. When the service falls
@@ -55,24 +54,23 @@ func New(t Transport) *Client {
 	if t == nil {
 		panic("client: nil transport")
 	}
-	c := newClient(t)
+	var log *slog.Logger
 	if source, ok := t.(interface{ Logger() *slog.Logger }); ok {
-		c.log = cmp.Or(source.Logger(), discardLogger)
+		log = source.Logger()
 	}
-	return c
+	return newClient(transport.New(t), log)
 }
 
-func newClient(t Transport) *Client {
-	c := &Client{
+func newClient(t *transport.Client, log *slog.Logger) *Client {
+	return &Client{
 		transport:  t,
-		log:        discardLogger,
+		ctx:        t.Context(),
+		log:        cmp.Or(log, discardLogger),
 		parents:    strings.Fields(os.Getenv(pb.SessionsVariable)),
 		keepAlives: make(chan struct{}, maxKeepAlives),
 		closeOnce:  newCloseOnce(),
 		sessions:   make(map[*Session]struct{}),
 	}
-	c.ctx, c.cancel = context.WithCancelCause(context.Background())
-	return c
 }
 
 // Close closes the client's sessions, as by [Session.Close], and then its connections. It first
@@ -92,22 +90,23 @@ func (c *Client) close() error {
 		wg.Go(func() { errs[i] = s.Close() })
 	}
 	wg.Wait()
-	c.cancel(ErrClosed)
-	if c.network != nil {
-		c.network.close()
-	}
+	c.transport.Close()
 	return errors.Join(errs...)
 }
 
-// do sends a request that belongs to no session. Error messages start with op and the quoted
-// subject, unless that is empty.
+// Do sends a request of the protocol for which the Client has no method, such as a KeepAlive for a
+// detached session. It retries like the other methods, and returns a rejection as an error. It keeps
+// nothing alive that the request creates. The caller must not modify req afterwards.
+func (c *Client) Do(ctx context.Context, req *Request) (*Response, error) {
+	return c.transport.Do(ctx, req)
+}
+
+// do is like Do, but error messages start with op and the quoted subject, unless that is empty.
 func (c *Client) do(ctx context.Context, op, subject string, req *pb.Request) (*pb.Response, error) {
-	call := c.newCall(c.ctx, req, maxRetryAfter)
-	call.parked = req.GetListEvents().GetPollTimeout().AsDuration() // zero for other requests
-	r, err := call.run(ctx)
+	resp, err := c.Do(ctx, req)
 	switch {
 	case err == nil:
-		return r.Response, nil
+		return resp, nil
 	case subject == "":
 		return nil, fmt.Errorf("%s: %w", op, err)
 	}

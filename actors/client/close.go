@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/client/transport"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -152,8 +153,8 @@ func (s *Session) beginClose() (unverified []*Lease, expired bool, idle <-chan s
 func (s *Session) sendClose(expired bool) (*pb.CloseSessionResponse, error) {
 	ctx, cancel := context.WithTimeout(s.client.ctx, s.closeTimeout())
 	defer cancel()
-	send := func(req *pb.Request) (reply, error) {
-		return s.client.newCall(ctx, req, s.retryAfter()).run(context.Background())
+	send := func(req *pb.Request) (transport.Reply, error) {
+		return s.client.transport.NewCall(ctx, req, s.retryAfter()).Run(context.Background())
 	}
 
 	// Send the cleanups before CloseSession. Otherwise a lease that the application never used

@@ -7,9 +7,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -146,13 +147,14 @@ func TestDetachedSessionLivesOnInAnotherClient(t *testing.T) {
 		wantError(t, context.Cause(l.Context()), context.Canceled)
 		for range 3 {
 			time.Sleep(defaultTTL - time.Second)
-			_, err := unsupported.KeepAlive(t.Context(), c, s.ID(), 0)
+			_, err := extendSession(t.Context(), c, s.ID(), 0)
 			check(t, err)
 		}
-		resp, err := unsupported.CloseSession(t.Context(), c, s.ID())
+		req := &pb.CloseSessionRequest{SessionId: s.ID()}
+		resp, err := c.Do(t.Context(), &pb.Request{Op: &pb.Request_CloseSession{CloseSession: req}})
 		check(t, err)
-		wantEqual(t, "leases that were closed", len(resp.Leases), 1)
-		_, err = unsupported.KeepAlive(t.Context(), c, s.ID(), 0)
+		wantEqual(t, "leases that were closed", len(resp.GetCloseSession().Leases), 1)
+		_, err = extendSession(t.Context(), c, s.ID(), 0)
 		wantError(t, err, client.ErrSessionNotFound)
 	})
 }
@@ -366,10 +368,20 @@ func TestDetachedSessionExpiresAfterItsTTL(t *testing.T) {
 			acquire(t, s, "L")
 			s.Detach()
 			wantError(t, <-startAcquire(t.Context(), s, "M"), client.ErrClosed)
-			leases, err := unsupported.KeepAlive(t.Context(), c, s.ID(), raised)
+			leases, err := extendSession(t.Context(), c, s.ID(), raised)
 			check(t, err)
 			wantEqual(t, "leases", len(leases), 1)
 			wantEqual(t, "wait", elapsed(func() { acquire(t, open(t, c, "b"), "L") }), want)
 		})
 	}
+}
+
+// extendSession sends a keepalive for a detached session, and returns its leases.
+func extendSession(ctx context.Context, c *client.Client, id string, ttl time.Duration) ([]*pb.Lease, error) {
+	req := &pb.KeepAliveRequest{SessionId: id}
+	if ttl != 0 {
+		req.Ttl = durationpb.New(ttl)
+	}
+	resp, err := c.Do(ctx, &pb.Request{Op: &pb.Request_KeepAlive{KeepAlive: req}})
+	return resp.GetKeepAlive().GetLeases(), err
 }

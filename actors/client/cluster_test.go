@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/leasekeeper/lkactor/actors"
-	"github.com/leasekeeper/lkactor/actors/internal/opaque"
+	"github.com/leasekeeper/lkactor/actors/testutil/journaltest"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -50,7 +50,7 @@ func startCluster(t *testing.T) *cluster {
 	c := &cluster{t: t, lastEntry: time.Now()}
 	for range clusterSize {
 		m := &member{cluster: c, system: newSystem()}
-		m.engine = startEngineOn(t, m.system, actors.Config{Journal: opaque.New[sequencer.Journal](m)})
+		m.engine = startEngineOn(t, m.system, actors.Config{Journal: journaltest.Wrap(m)})
 		c.members = append(c.members, m)
 	}
 	c.elect(0)

@@ -1,16 +1,11 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
-	"errors"
-	"fmt"
 	"log/slog"
-	"net"
-	"strings"
 
-	"github.com/leasekeeper/lkactor/actors/internal/resolve"
+	"github.com/leasekeeper/lkactor/actors/client/transport"
 )
 
 // Config configures [Dial].
@@ -32,37 +27,6 @@ type Config struct {
 	// of a lock for which an acquire has waited 3 s, and later the grant. Its handler must not block
 	// or call the client.
 	Logger *slog.Logger
-
-	anyMember bool // see dialAnyMember
-}
-
-func (cfg Config) scheme() string {
-	if cfg.TLS != nil {
-		return "https"
-	}
-	return "http"
-}
-
-func (cfg Config) validate() error {
-	if len(cfg.Endpoints) == 0 {
-		return errors.New("no endpoints")
-	}
-	isControl := func(r rune) bool { return r < ' ' }
-	if strings.ContainsFunc(cfg.APIKey, isControl) {
-		return errors.New("the API key contains a newline or other control character")
-	}
-	for _, address := range cfg.Endpoints {
-		host, port, err := net.SplitHostPort(address)
-		if err != nil || port == "" || strings.ContainsAny(address, "/ ") {
-			return fmt.Errorf("endpoint %q must have the form host:port", address)
-		}
-		keyInPlaintext := cfg.APIKey != "" && cfg.TLS == nil
-		loopback := host == "localhost" || net.ParseIP(host).IsLoopback()
-		if keyInPlaintext && !loopback {
-			return fmt.Errorf("sending an API key to %s requires TLS", address)
-		}
-	}
-	return nil
 }
 
 // Dial returns a Client for a server or cluster. It tries the endpoints until ctx is done or
@@ -77,26 +41,9 @@ func (cfg Config) validate() error {
 //
 // The client honors HTTPS_PROXY and the related variables; see [net/http.ProxyFromEnvironment].
 func Dial(ctx context.Context, cfg Config) (*Client, error) {
-	if err := cfg.validate(); err != nil {
-		return nil, fmt.Errorf("dial: %w: %w", ErrInvalidArgument, err)
+	t, err := transport.Dialer{}.Dial(ctx, transport.Config(cfg))
+	if err != nil {
+		return nil, err
 	}
-	return dial(ctx, cfg, &resolve.Dialer{Verified: cfg.TLS != nil})
-}
-
-// dialAnyMember implements unsupported.DialAnyMember.
-func dialAnyMember(ctx context.Context, cfg Config) (*Client, error) {
-	cfg.anyMember = true
-	return Dial(ctx, cfg)
-}
-
-func dial(ctx context.Context, cfg Config, resolver *resolve.Dialer) (*Client, error) {
-	cfg.Logger = cmp.Or(cfg.Logger, discardLogger)
-	c := newClient(nil)
-	c.network = newNetwork(c.ctx, cfg, resolver)
-	c.log = cfg.Logger
-	if _, err := c.verifiedConn(ctx); err != nil {
-		_ = c.Close() // it has no sessions, so this cannot fail
-		return nil, fmt.Errorf("dial %s: %w", strings.Join(cfg.Endpoints, ","), err)
-	}
-	return c, nil
+	return newClient(t, cfg.Logger), nil
 }

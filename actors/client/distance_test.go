@@ -1,69 +1,54 @@
 package client
 
 import (
+	"bufio"
 	"context"
-	"errors"
-	"fmt"
+	"io"
 	"log/slog"
+	"net"
+	"net/http"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/leasekeeper/lkactor/actors/internal/logtest"
+	"github.com/leasekeeper/lkactor/actors/client/transport"
+	"github.com/leasekeeper/lkactor/actors/internal/resolve"
+	"github.com/leasekeeper/lkactor/actors/testutil/logtest"
 )
 
-// nameMembers replaces the endpoints with names. The returned function sets how long a lookup takes
-// from then on, and whether it fails.
-func (f *fakeCluster) nameMembers() (setDNS func(delay time.Duration, err error)) {
-	for i := range f.cfg.Endpoints {
-		f.cfg.Endpoints[i] = fmt.Sprintf("%d.test:1", i+1)
-	}
-	var answer atomic.Pointer[func(context.Context) error]
-	f.resolver.LookupHost = func(ctx context.Context, host string) ([]string, error) {
-		return []string{"127.0.0." + host[:1]}, (*answer.Load())(ctx)
-	}
-	setDNS = func(delay time.Duration, err error) {
-		synctest.Wait()
-		answer.Store(new(func(ctx context.Context) error {
-			sleep(ctx, delay)
-			return errors.Join(err, ctx.Err())
-		}))
-	}
-	setDNS(0, nil)
-	return setDNS
-}
+const ms = time.Millisecond
 
-func TestFailoverNeedsNoDNS(t *testing.T) {
-	for delay, failure := range map[time.Duration]error{0: errors.New("no such host"), 5 * time.Second: nil, never: nil} {
-		synctest.Test(t, func(t *testing.T) {
-			f := newFakeCluster(t, 3)
-			setDNS := f.nameMembers()
-			c, err := f.dial(t.Context())
-			wantResult(t, err, nil)
-			defer c.Close()
-			setDNS(delay, failure)
-			f.members[0].goDark()
-			_, err = keepAlive(within(t, 3250*ms+1), c)
-			wantResult(t, err, nil)
-		})
-	}
-}
-
-func TestDialWaitsForSlowDNSOrNamesIt(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newFakeCluster(t, 3)
-		setDNS := f.nameMembers()
-		setDNS(25*time.Second, nil)
-		_, err := f.dial(within(t, 3*time.Second))
-		if want := "2.test:1: DNS is slow: no answer for 2.test after 3s"; !strings.Contains(fmt.Sprint(err), want) {
-			t.Errorf("got %v, want %q", err, want)
+// dialAtDistance connects to a member that answers every RPC with an empty message, after the given
+// time. The caller must be in a bubble.
+func dialAtDistance(t *testing.T, distance time.Duration) *Client {
+	serve := func(conn net.Conn) {
+		requests := bufio.NewReader(conn)
+		for {
+			req, err := http.ReadRequest(requests)
+			if err != nil {
+				return
+			}
+			io.Copy(io.Discard, req.Body)
+			time.Sleep(distance)
+			if strings.HasSuffix(req.URL.Path, "/OpenSession") {
+				time.Sleep(100 * ms) // load is not distance
+			}
+			io.WriteString(conn, "HTTP/1.1 200 OK\r\nContent-Type: application/proto\r\nContent-Length: 0\r\n\r\n")
 		}
-		c, err := f.dial(within(t, 30*time.Second))
-		wantResult(t, err, nil)
-		wantResult(t, c.Close(), nil)
-	})
+	}
+	resolver := &resolve.Dialer{DialIP: func(context.Context, string) (net.Conn, error) {
+		near, far := net.Pipe()
+		go serve(far)
+		return near, nil
+	}}
+	cfg := transport.Config{Endpoints: []string{"127.0.0.1:1"}}
+	dialed, err := transport.Dialer{Resolver: resolver}.Dial(t.Context(), cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(dialed.Close)
+	return newClient(dialed, nil)
 }
 
 func TestTTLThatIsTooShortForTheDistanceIsReportedOnce(t *testing.T) {
@@ -78,14 +63,13 @@ func TestTTLThatIsTooShortForTheDistanceIsReportedOnce(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var log logtest.Buffer
-			f := newFakeCluster(t, 1)
-			f.cfg.Logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
-			f.members[0].distance = test.distance
-			f.members[0].once("OpenSession", answerAfter(100*ms)) // load is not distance
-			c := f.connect(t)
+			c := dialAtDistance(t, test.distance)
+			c.log = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
 			for range 2 {
 				s, err := c.NewSession(t.Context(), "a", SessionTTL(test.ttl))
-				wantResult(t, err, nil)
+				if err != nil {
+					t.Fatal(err)
+				}
 				s.Detach()
 			}
 			warnings := strings.Count(log.String(), "the TTL is too short")
@@ -93,5 +77,45 @@ func TestTTLThatIsTooShortForTheDistanceIsReportedOnce(t *testing.T) {
 				t.Errorf("%+v: got the log %q", test, log.String())
 			}
 		})
+	}
+}
+
+func TestDialedKeepAliveLeavesTimeForOtherRoutes(t *testing.T) {
+	for ttl, want := range map[time.Duration]time.Duration{
+		300 * ms:         100 * ms,
+		6 * time.Second:  750 * ms,
+		15 * time.Second: 3 * time.Second,
+		time.Hour:        3 * time.Second,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := &Session{client: dialAtDistance(t, 0), ctx: t.Context(), ttl: ttl}
+			if got := s.newKeepAliveCall().RetryAfter(); got != want {
+				t.Errorf("with a TTL of %v, a keepalive gets %v, want %v", ttl, got, want)
+			}
+		})
+	}
+}
+
+func TestDialedSessionsSpreadTheirKeepAlives(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &Session{client: dialAtDistance(t, 0), ttl: 15 * time.Second}
+		earliest, latest := time.Hour, time.Duration(0)
+		for range 1000 {
+			delay := s.untilKeepAlive(time.Now())
+			earliest = min(earliest, delay)
+			latest = max(latest, delay)
+		}
+		if earliest < 4500*time.Millisecond || latest > 5*time.Second || latest-earliest < 400*time.Millisecond {
+			t.Errorf("the delays range from %v to %v, want 4.5s to 5s", earliest, latest)
+		}
+	})
+}
+
+func TestStallDuringAKeepAliveIsNamed(t *testing.T) {
+	s := &Session{client: newClient(transport.New(nil), nil), ttl: 15 * time.Second}
+	s.keepAlive.succeeded = time.Now().Add(-time.Minute)
+	s.keepAlive.status = func() (time.Duration, error) { return 50 * time.Second, nil }
+	if gap := s.describeGap(); !strings.HasSuffix(gap, "stalled for at least 50s") {
+		t.Errorf("got %q", gap)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/client/transport"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -28,7 +29,7 @@ var (
 	// ErrLeaseLost means that a lease has ended or is about to end, although it was not released.
 	// If the lease expired, the message says why it was not extended. Otherwise the error also
 	// matches the cause, such as ErrRevoked or ErrDeadlock.
-	ErrLeaseLost = errors.New("lease lost")
+	ErrLeaseLost = transport.ErrLeaseLost
 	// ErrRevoked means that an operator revoked a lease or a queued request.
 	ErrRevoked = errors.New("revoked")
 	// ErrReplaced means that a request with [Latest] was not granted, because a higher version was
@@ -38,9 +39,9 @@ var (
 	// record was rejected or could not be written within 30 s, or the work had been canceled.
 	ErrNotRecorded = errors.New("could not be recorded")
 	// ErrSessionNotFound means that the session expired or an operator ended it.
-	ErrSessionNotFound = errors.New("session not found")
+	ErrSessionNotFound = transport.ErrSessionNotFound
 	// ErrClosed means that the session or client was closed.
-	ErrClosed = errors.New("session or client closed")
+	ErrClosed = transport.ErrClosed
 	// ErrStaleToken means that the store has accepted a higher token for the lock. It is the same
 	// error as fence.ErrStaleToken, so one check covers the built-in store and your own.
 	ErrStaleToken error = lease.StaleToken
@@ -48,16 +49,16 @@ var (
 	// have taken effect, or may still do so. It is the same error as fence.ErrOutcomeUnknown.
 	ErrOutcomeUnknown = lease.ErrOutcomeUnknown
 	// ErrInvalidArgument means that a request or Config is malformed. Nothing has changed.
-	ErrInvalidArgument = errors.New("invalid argument")
+	ErrInvalidArgument = transport.ErrInvalidArgument
 	// ErrLimitExceeded means that a request would exceed a limit of the service. If the limit is on
 	// concurrent work, the client first retries until the caller's context is done.
-	ErrLimitExceeded = errors.New("limit exceeded")
+	ErrLimitExceeded = transport.ErrLimitExceeded
 	// ErrPermissionDenied means that authentication of the client or server failed, or that the
 	// user is not allowed to make the request. Once Dial has succeeded, a call that fails
 	// authentication is retried for 15 s.
-	ErrPermissionDenied = errors.New("permission denied")
+	ErrPermissionDenied = transport.ErrPermissionDenied
 	// ErrStopped means that the embedded engine has stopped.
-	ErrStopped = errors.New("engine stopped")
+	ErrStopped = transport.ErrStopped
 )
 
 var (
@@ -66,41 +67,6 @@ var (
 	errDetached       = fmt.Errorf("session detached: %w", context.Canceled)
 	errReleased       = fmt.Errorf("lease released: %w", context.Canceled)
 )
-
-var sentinels = map[pb.Reason]error{
-	pb.Reason_REASON_INVALID_ARGUMENT:  ErrInvalidArgument,
-	pb.Reason_REASON_SESSION_NOT_FOUND: ErrSessionNotFound,
-	pb.Reason_REASON_STALE_TOKEN:       ErrStaleToken,
-	pb.Reason_REASON_LEASE_NOT_FOUND:   ErrLeaseLost,
-	pb.Reason_REASON_UNAUTHENTICATED:   ErrPermissionDenied,
-	pb.Reason_REASON_PERMISSION_DENIED: ErrPermissionDenied,
-	pb.Reason_REASON_LIMIT_EXCEEDED:    ErrLimitExceeded,
-	pb.Reason_REASON_OUTCOME_UNKNOWN:   ErrOutcomeUnknown,
-	pb.Reason_REASON_STOPPED:           ErrStopped,
-}
-
-// A rejectedError makes an error from the service match the sentinel for its reason.
-type rejectedError struct{ detail *pb.Error }
-
-func (e rejectedError) Error() string        { return e.detail.Message }
-func (e rejectedError) Unwrap() error        { return e.detail }
-func (e rejectedError) Is(target error) bool { return target == sentinels[e.detail.Reason] }
-
-// reasonOf returns the reason why the service rejected a request, or zero for any other error.
-func reasonOf(err error) pb.Reason {
-	detail, _ := errors.AsType[*pb.Error](err)
-	return detail.GetReason()
-}
-
-// contextError returns an error that matches both ctx.Err() and context.Cause(ctx). ctx must be
-// done.
-func contextError(ctx context.Context) error {
-	cause := context.Cause(ctx)
-	if errors.Is(cause, ctx.Err()) {
-		return cause
-	}
-	return fmt.Errorf("%w: %w", ctx.Err(), cause)
-}
 
 // An AcquireError describes a failed acquire.
 type AcquireError struct {

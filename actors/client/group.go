@@ -5,6 +5,8 @@ import (
 	"errors"
 	"slices"
 	"time"
+
+	"github.com/leasekeeper/lkactor/actors/internal/timing"
 )
 
 // A Group is the set of leases on which the work of a job depends; see [Client.Run]. A Group
@@ -73,7 +75,7 @@ func (g *Group) Acquire(ctx context.Context, lock string, opts ...Option) (*Leas
 }
 
 func (g *Group) acquire(ctx context.Context, c Claim) (*Lease, error) {
-	waitCtx, stop := withCancelOf(ctx, g.ctx)
+	waitCtx, stop := timing.WithCancelOf(ctx, g.ctx)
 	defer stop()
 	l, err := g.session.acquire(waitCtx, c)
 	if failure, ok := errors.AsType[*AcquireError](err); ok {
@@ -116,14 +118,14 @@ func (g *Group) awaitMargin(ctx context.Context) error {
 			case <-extended:
 			case <-g.ctx.Done():
 			case <-ctx.Done():
-				return contextError(ctx)
+				return timing.ContextError(ctx)
 			}
 		}
 	}
 	if lost := g.loss(); lost != nil || g.ctx.Err() == nil {
 		return lost
 	}
-	return contextError(g.ctx)
+	return timing.ContextError(g.ctx)
 }
 
 func (g *Group) setSingle() {
@@ -220,18 +222,5 @@ func (g *Group) clearMinHolds() {
 	for _, l := range g.minHolds {
 		req := l.queueRelease(true)
 		s.cleanUpInBackground(req)
-	}
-}
-
-// withCancelOf returns a child of parent that is also canceled when other is, with the same cause.
-func withCancelOf(parent, other context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancelCause(parent)
-	if other.Err() != nil {
-		cancel(context.Cause(other))
-	}
-	stop := context.AfterFunc(other, func() { cancel(context.Cause(other)) })
-	return ctx, func() {
-		stop()
-		cancel(nil)
 	}
 }

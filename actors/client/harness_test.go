@@ -18,7 +18,6 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/internal/opaque"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -121,7 +120,7 @@ func startEngineOn(t testing.TB, system *actor.ActorSystem, cfg actors.Config) *
 }
 
 // transportOf returns the transport of engine.Client.
-func transportOf(engine *actors.Engine) client.Transport { return opaque.Open(engine) }
+func transportOf(engine *actors.Engine) client.Transport { return engine.Transport() }
 
 func eventually(t testing.TB, what string, cond func() bool) {
 	t.Helper()

@@ -8,7 +8,6 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -57,9 +56,18 @@ func watchGrants(t *testing.T, c *client.Client, filter *client.WatchRequest) st
 
 func TestErrorQuotesNoEmptySubject(t *testing.T) {
 	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
-		spy.next("get_stats", refuse(pb.Reason_REASON_PERMISSION_DENIED))
-		_, err := unsupported.GetStats(t.Context(), spy.client)
-		wantMessage(t, err, `^get stats: .*`)
+		spy.next("get_lock", refuse(pb.Reason_REASON_PERMISSION_DENIED))
+		_, err := spy.client.GetLock(t.Context(), "")
+		wantMessage(t, err, `^get lock: .*`)
+	})
+}
+
+func TestDoRejectsAnEmptyRequest(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		for _, req := range []*client.Request{nil, {}} {
+			_, err := c.Do(t.Context(), req)
+			wantError(t, err, client.ErrInvalidArgument)
+		}
 	})
 }
 

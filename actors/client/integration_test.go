@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/client/transport"
 	"github.com/leasekeeper/lkactor/actors/server"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
@@ -39,10 +39,12 @@ func TestAdminRetriesOnlyWithoutEffect(t *testing.T) {
 	t.Parallel()
 	target, _ := serve(t, startEngine(t), server.Config{})
 	member := newFront(t, target, "http")
-	c := dial(t, member.address)
+	c, err := transport.Dialer{}.Dial(timeout(t, time.Minute), transport.Config{Endpoints: []string{member.address}})
+	check(t, err)
+	defer c.Close()
 	calls := 0
 	faults := []fault{reject(pb.Reason_REASON_NOT_LOGGED), freeze} // one for each call
-	err := unsupported.Admin(timeout(t, time.Minute), c, func(ctx context.Context, admin pbconnect.AdminServiceClient) error {
+	err = c.Admin(timeout(t, time.Minute), func(ctx context.Context, admin pbconnect.AdminServiceClient) error {
 		member.set(faults[calls])
 		defer member.set(nil)
 		calls++
@@ -53,8 +55,8 @@ func TestAdminRetriesOnlyWithoutEffect(t *testing.T) {
 	wantEqual(t, "frozen member detected", strings.Contains(err.Error(), "stopped responding"), true)
 	wantEqual(t, "calls", calls, 2)
 
-	check(t, c.Close())
-	wantError(t, unsupported.Admin(t.Context(), c, nil), client.ErrClosed)
+	c.Close()
+	wantError(t, c.Admin(t.Context(), nil), client.ErrClosed)
 }
 
 func TestOneFaultyMember(t *testing.T) {

@@ -8,6 +8,8 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/client/transport"
+	"github.com/leasekeeper/lkactor/actors/internal/timing"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -29,9 +31,9 @@ type keepAliveState struct {
 	latency   time.Duration // until its response
 
 	// These describe the time since then.
-	call *call         // in progress, or nil
-	late time.Duration // the longest delay of a timer
-	err  error         // of the latest call that has failed
+	status func() (time.Duration, error) // of the call in progress, or nil
+	late   time.Duration                 // the longest delay of a timer
+	err    error                         // of the latest call that has failed
 
 	// previousGap explains why the last successful keepalive was late. It is empty if that
 	// keepalive was on time.
@@ -40,23 +42,32 @@ type keepAliveState struct {
 
 func (s *Session) keepAliveInterval() time.Duration { return min(s.ttl/3, maxKeepAliveInterval) }
 
-// safeTTL returns the least TTL with which a job survives the failure of a member, and the latency
-// from which that follows. Both are 0 if the service is near.
-func (c *Client) safeTTL() (ttl, latency time.Duration) {
-	if c.network == nil || c.network.latency.get() < minDistance {
+// SafeTTL returns the least TTL with which a job survives the failure of a member, and the measured
+// latency from which that follows. Both are 0 if the service is less than 100 ms away.
+func (c *Client) SafeTTL() (ttl, latency time.Duration) {
+	latency = c.transport.Latency()
+	if latency < minDistance {
 		return 0, 0
 	}
-	// A third of the TTL must cover the wait for a silent member, and then a new connection and
-	// another member's answer, with one lost packet.
-	latency = c.network.latency.get().Round(time.Millisecond)
-	ttl = 3 * (maxRetryAfter + retransmitTimeout + 4*latency)
+	latency = latency.Round(time.Millisecond)
+	ttl = 3 * transport.FailoverTime(latency) // a keepalive has a third of the TTL
 	return ttl.Round(time.Second), latency
+}
+
+// MaxTTL returns the longest TTL that the user's quota allows for a session. It returns
+// [ErrInvalidArgument] unless the client comes from [Dial].
+func (c *Client) MaxTTL(ctx context.Context) (time.Duration, error) {
+	user, err := c.transport.GetUser(ctx)
+	if err != nil {
+		return 0, fmt.Errorf("get the user's quota: %w", err)
+	}
+	return user.MaxTtl.AsDuration(), nil
 }
 
 // warnIfTooFar warns, once per client, if the session's TTL is too short for the distance to the
 // service.
 func (s *Session) warnIfTooFar() {
-	safe, latency := s.client.safeTTL()
+	safe, latency := s.client.SafeTTL()
 	if s.ttl >= safe || s.client.warnedTTL.Swap(true) {
 		return
 	}
@@ -76,7 +87,7 @@ func (s *Session) latency() time.Duration {
 // keepalives of sessions that started or reconnected together.
 func (s *Session) untilKeepAlive(sent time.Time) time.Duration {
 	interval := s.keepAliveInterval()
-	if s.client.network != nil {
+	if s.client.transport.Dialed() {
 		interval -= rand.N(interval / 10)
 	}
 	return interval - time.Since(sent)
@@ -98,26 +109,19 @@ func (s *Session) keepAliveRequest() *pb.Request {
 
 // newKeepAliveCall returns the call for one keepalive.
 //
-// A keepalive must succeed within a third of the TTL, or "lkactor run" stops its job. A dialed client
-// waits for one interval, less the time that two further routes need (see race). With the default
-// TTL and a nearby service, that wait outlasts an election, during which a fleet would otherwise dial
-// the other members in vain. A [Transport] may lose requests, so it retries sooner.
-func (s *Session) newKeepAliveCall() *call {
+// A keepalive must succeed within a third of the TTL, or "lkactor run" stops its job. With the
+// default TTL and a nearby service, the wait for the current member still outlasts an election.
+func (s *Session) newKeepAliveCall() *transport.Call {
 	interval := s.keepAliveInterval()
-	c := s.client.newCall(s.ctx, s.keepAliveRequest(), min(s.retryAfter(), interval))
-	if c.race != nil {
-		c.race.abandoned = 0 // a keepalive has time for the routes in their best order
-		c.retryAfter = max(c.retryAfter, interval-2*c.race.step)
-		// The two routes share what is left, because a busy start can inflate the latency.
-		c.race.step = max(retransmitTimeout, (interval-c.retryAfter)/2)
-	}
+	c := s.client.transport.NewCall(s.ctx, s.keepAliveRequest(), min(s.retryAfter(), interval))
+	c.FailOverWithin(interval)
 	return c
 }
 
 // sendKeepAlive sends one keepalive and schedules the next (step 2).
 func (s *Session) sendKeepAlive() {
 	s.mu.Lock()
-	s.keepAlive.late = max(s.keepAlive.late, overdue(s.keepAlive.due))
+	s.keepAlive.late = max(s.keepAlive.late, timing.Overdue(s.keepAlive.due))
 	s.keepAlive.due = time.Time{}
 	s.mu.Unlock()
 
@@ -130,15 +134,15 @@ func (s *Session) sendKeepAlive() {
 
 	c := s.newKeepAliveCall()
 	s.mu.Lock()
-	s.keepAlive.call = c
+	s.keepAlive.status = c.Status
 	s.mu.Unlock()
 
 	if s.client.log.Enabled(s.ctx, slog.LevelWarn) {
-		slow := time.AfterFunc(c.retryAfter, func() { s.logSlowKeepAlive(c) })
+		slow := time.AfterFunc(c.RetryAfter(), func() { s.logSlowKeepAlive(c) })
 		defer slow.Stop()
 	}
-	r, err := c.run(context.Background())
-	s.endIfGone(c.err)
+	r, err := c.Run(context.Background())
+	s.endIfGone(c.Err())
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -147,17 +151,17 @@ func (s *Session) sendKeepAlive() {
 	}
 	if err != nil {
 		s.keepAliveFailed(err)
-		s.scheduleKeepAlive(c.retryAfter)
+		s.scheduleKeepAlive(c.RetryAfter())
 		return
 	}
-	s.keepAliveSucceeded(r.sent)
-	s.reconcile(r.GetKeepAlive(), r.sent)
-	s.scheduleKeepAlive(s.untilKeepAlive(r.sent))
+	s.keepAliveSucceeded(r.Sent)
+	s.reconcile(r.GetKeepAlive(), r.Sent)
+	s.scheduleKeepAlive(s.untilKeepAlive(r.Sent))
 }
 
-func (s *Session) logSlowKeepAlive(c *call) {
-	_, err := c.status()
-	failure := cmp.Or(s.client.describeFailure(err), "no response")
+func (s *Session) logSlowKeepAlive(c *transport.Call) {
+	_, err := c.Status()
+	failure := cmp.Or(s.client.transport.DescribeFailure(err), "no response")
 	s.client.log.Warn("a keepalive is overdue", "session", s.name, "error", failure)
 }
 
@@ -169,7 +173,7 @@ func (s *Session) keepAliveFailed(err error) {
 		s.client.log.Warn("the service rejects keepalives", "session", s.name, "error", err)
 	}
 	k.err = err
-	k.call = nil
+	k.status = nil
 }
 
 func (s *Session) keepAliveSucceeded(sent time.Time) {
@@ -180,7 +184,7 @@ func (s *Session) keepAliveSucceeded(sent time.Time) {
 	}
 	k.succeeded = sent
 	k.latency = time.Since(sent)
-	k.call = nil
+	k.status = nil
 	k.late = 0
 	k.err = nil
 }
@@ -195,10 +199,10 @@ func (s *Session) describeGap() string {
 		return ""
 	}
 
-	late := max(k.late, overdue(k.due))
+	late := max(k.late, timing.Overdue(k.due))
 	err := k.err
-	if k.call != nil {
-		callLate, callErr := k.call.status()
+	if k.status != nil {
+		callLate, callErr := k.status()
 		late = max(late, callLate)
 		if callErr != nil {
 			err = callErr
@@ -207,7 +211,7 @@ func (s *Session) describeGap() string {
 
 	text := fmt.Sprintf("the last keepalive succeeded at %s, %v earlier",
 		k.succeeded.Format("15:04:05.000 MST"), silence.Round(time.Millisecond))
-	failure := s.client.describeFailure(err)
+	failure := s.client.transport.DescribeFailure(err)
 	if late > s.ttl/stallFraction {
 		text += fmt.Sprintf("; this process was stalled for at least %v", late.Round(time.Millisecond))
 		if failure == "" {

@@ -12,6 +12,8 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/leasekeeper/lkactor/actors/client/transport"
+	"github.com/leasekeeper/lkactor/actors/internal/timing"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -154,7 +156,7 @@ func (l *Lease) Renew(ctx context.Context, ttl time.Duration) error {
 		Token:     l.granted.Token,
 		Ttl:       durationpb.New(ttl),
 	}
-	ctx, stop := withCancelOf(ctx, l.ctx)
+	ctx, stop := timing.WithCancelOf(ctx, l.ctx)
 	defer stop()
 	r, err := s.do(ctx, &pb.Request{Op: &pb.Request_Renew{Renew: req}})
 	if r.GetRenew().GetLease().GetRevoked() {
@@ -164,8 +166,8 @@ func (l *Lease) Renew(ctx context.Context, ttl time.Duration) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err == nil {
-		l.update(r.GetRenew().GetLease(), r.sent)
-	} else if reasonOf(err) == pb.Reason_REASON_LEASE_NOT_FOUND {
+		l.update(r.GetRenew().GetLease(), r.Sent)
+	} else if transport.ReasonOf(err) == pb.Reason_REASON_LEASE_NOT_FOUND {
 		l.ended()
 	}
 	if l.lost == nil && err != nil {
@@ -186,7 +188,7 @@ func (s *Session) learnRevocationCause(ctx context.Context) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.reconcile(r.GetKeepAlive(), r.sent)
+	s.reconcile(r.GetKeepAlive(), r.Sent)
 }
 
 // Release cancels the lease's context and passes the lock on. Call it for a lost lease too: a

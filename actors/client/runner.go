@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
+
+	"github.com/leasekeeper/lkactor/actors/internal/timing"
 )
 
 const (
@@ -74,7 +76,7 @@ func (r *runner) run(ctx context.Context) (err error) {
 		}
 		interruption = context.Cause(g.ctx)
 		if ctx.Err() != nil {
-			return fmt.Errorf("%w (last attempt: %w)", contextError(ctx), err)
+			return fmt.Errorf("%w (last attempt: %w)", timing.ContextError(ctx), err)
 		}
 		g.clearMinHolds() // or the next attempt would wait for them
 		g.abandonInBackground()
@@ -102,7 +104,7 @@ func (r *runner) begin(ctx context.Context) (*Group, error) {
 		if errors.Is(err, ErrDeadlock) {
 			r.pauseAsVictim(waitCtx, err)
 			if waitCtx.Err() != nil {
-				return nil, fmt.Errorf("%w (last attempt: %v)", lockedIfTimeout(contextError(waitCtx)), err)
+				return nil, fmt.Errorf("%w (last attempt: %v)", lockedIfTimeout(timing.ContextError(waitCtx)), err)
 			}
 			continue
 		}
@@ -130,7 +132,7 @@ func isExpiry(err error) bool {
 // attempt tries once to acquire the job's locks. ctx is for the work, and waitCtx limits this call.
 func (r *runner) attempt(ctx, waitCtx context.Context) (*Group, error) {
 	if waitCtx.Err() != nil {
-		return nil, contextError(waitCtx)
+		return nil, timing.ContextError(waitCtx)
 	}
 	if err := r.ensureSession(waitCtx); err != nil {
 		return nil, err
@@ -227,15 +229,15 @@ func (r *runner) pauseAsVictim(ctx context.Context, err error) {
 			"session", r.job.Name, "aborts", r.aborts, "error", err)
 	}
 	n := min(r.aborts, 1000) // avoids an overflow
-	r.pause(ctx, jitter(min(time.Duration(n*n)*minVictimBackoff, maxVictimBackoff)))
+	r.pause(ctx, timing.Jitter(min(time.Duration(n*n)*minVictimBackoff, maxVictimBackoff)))
 }
 
 // pause waits for d, or until ctx is done or the client is closed.
 func (r *runner) pause(ctx context.Context, d time.Duration) {
-	ctx, stop := withCancelOf(ctx, r.client.ctx)
+	ctx, stop := timing.WithCancelOf(ctx, r.client.ctx)
 	defer stop()
 	defer r.session.recordWait(time.Now())
-	sleep(ctx, d)
+	timing.Sleep(ctx, d)
 }
 
 // afterInterruption returns the error of a job that cannot begin. If cause has interrupted its work

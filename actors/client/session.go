@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/client/transport"
+	"github.com/leasekeeper/lkactor/actors/internal/timing"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -38,7 +40,7 @@ type Session struct {
 	running   *Group            // of the job that uses the session, or nil; see enter
 	idle      chan struct{}     // closed when that job leaves; set by Close
 	seq       uint64            // of the latest acquire
-	poll      *call             // the latest acquire's call, while it is running
+	poll      *transport.Call   // the latest acquire's call, while it is running
 	leases    map[string]*Lease // by lock, until they end or their release is sent
 	waited    time.Duration     // see totalWait
 	// unreported is the last lease that was found to be revoked by force after its context had been
@@ -69,7 +71,7 @@ func (c *Client) NewSession(ctx context.Context, name string, opts ...SessionOpt
 	}
 
 	open := &pb.Request{Op: &pb.Request_OpenSession{OpenSession: req}}
-	r, err := c.newCall(c.ctx, open, s.retryAfter()).run(ctx)
+	r, err := c.transport.NewCall(c.ctx, open, s.retryAfter()).Run(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("open session %q: %w", name, err)
 	}
@@ -81,7 +83,7 @@ func (c *Client) NewSession(ctx context.Context, name string, opts ...SessionOpt
 }
 
 // start registers a session that has just been opened and schedules its first keepalive.
-func (s *Session) start(opened reply) error {
+func (s *Session) start(opened transport.Reply) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.client.mu.Lock()
@@ -93,9 +95,9 @@ func (s *Session) start(opened reply) error {
 	s.id = opened.GetOpenSession().GetSessionId()
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	s.base = withEnclosingSession(context.Background(), s.id)
-	s.keepAlive.succeeded = opened.sent
-	s.keepAlive.latency = time.Since(opened.sent)
-	s.scheduleKeepAlive(s.untilKeepAlive(opened.sent))
+	s.keepAlive.succeeded = opened.Sent
+	s.keepAlive.latency = time.Since(opened.Sent)
+	s.scheduleKeepAlive(s.untilKeepAlive(opened.Sent))
 	return nil
 }
 
@@ -146,20 +148,22 @@ func (s *Session) unregister() {
 	delete(s.client.sessions, s)
 }
 
-func (s *Session) retryAfter() time.Duration { return min(max(s.ttl/8, minRetryAfter), maxRetryAfter) }
+func (s *Session) retryAfter() time.Duration {
+	return min(max(s.ttl/8, transport.MinRetryAfter), transport.MaxRetryAfter)
+}
 
 // do sends a request that the service answers without parking it.
-func (s *Session) do(ctx context.Context, req *pb.Request) (reply, error) {
+func (s *Session) do(ctx context.Context, req *pb.Request) (transport.Reply, error) {
 	retryAfter := min(s.retryAfter(), s.keepAliveInterval())
-	return s.run(ctx, s.client.newCall(s.ctx, req, retryAfter))
+	return s.run(ctx, s.client.transport.NewCall(s.ctx, req, retryAfter))
 }
 
 // run runs a call and ends the session if the service no longer has it (step 2).
-func (s *Session) run(ctx context.Context, c *call) (reply, error) {
-	r, err := c.run(ctx)
-	// Check c.err and not err. err can wrap the cause of ctx, and that cause may be the end of a
+func (s *Session) run(ctx context.Context, c *transport.Call) (transport.Reply, error) {
+	r, err := c.Run(ctx)
+	// Check c.Err() and not err. err can wrap the cause of ctx, and that cause may be the end of a
 	// different session.
-	s.endIfGone(c.err)
+	s.endIfGone(c.Err())
 	return r, err
 }
 
@@ -201,7 +205,7 @@ func (s *Session) reconcile(resp *pb.KeepAliveResponse, sent time.Time) {
 	// Unless the service has the request queued, the poll or its response may have been lost.
 	knownQueued := s.seq == lastSeq && !decided(s.seq)
 	if s.poll != nil && !knownQueued {
-		s.poll.retryNow()
+		s.poll.RetryNow()
 	}
 }
 
@@ -230,7 +234,7 @@ func (s *Session) cleanUp(ctx context.Context, req *pb.Request) error {
 	r, err := s.do(ctx, req)
 	// STALE_REQUEST counts as success. The service returns it for a CancelAcquire if another copy
 	// of the request was acknowledged and the session's next acquire has already arrived.
-	if err != nil && reasonOf(err) != pb.Reason_REASON_STALE_REQUEST {
+	if err != nil && transport.ReasonOf(err) != pb.Reason_REASON_STALE_REQUEST {
 		return err
 	}
 	s.mu.Lock()
@@ -249,7 +253,7 @@ func (s *Session) cleanUp(ctx context.Context, req *pb.Request) error {
 func (s *Session) cleanUpInBackground(req *pb.Request) {
 	go func() {
 		for s.cleanUp(context.Background(), req) != nil {
-			if !sleep(s.ctx, s.retryAfter()) {
+			if !timing.Sleep(s.ctx, s.retryAfter()) {
 				return
 			}
 		}

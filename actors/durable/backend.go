@@ -8,7 +8,6 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/leasekeeper/lkactor/actors/durable/internal/node"
-	"github.com/leasekeeper/lkactor/actors/internal/opaque"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -17,8 +16,15 @@ import (
 // A backend adds to a Journal the methods that only the engine, its metrics and the server call.
 type backend struct{ *Journal }
 
-// Embedding a backendBox makes a Journal an actors.Journal.
-type backendBox = opaque.Box[sequencer.Journal]
+// Backend implements actors.Journal.
+//
+// Unstable: it is exported for package actors, and any release may change it.
+func (j *Journal) Backend() sequencer.Journal {
+	if j.store == nil {
+		return nil
+	}
+	return backend{j}
+}
 
 // Start implements [sequencer.Journal].
 func (j backend) Start(replica *sequencer.Replica) error {

@@ -31,7 +31,6 @@ import (
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/files"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/node"
-	"github.com/leasekeeper/lkactor/actors/internal/opaque"
 	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer"
@@ -194,7 +193,7 @@ func startEngine(t testing.TB, j *Journal, config actors.Config) (*testMember, e
 		return nil, errors.Join(err, j.Close())
 	}
 	m := &testMember{backend: backend{j}, parts: j.running.Load(), dir: j.store.Dir(), t: t, snapshots: snapshots}
-	m.engine = testEngine{engine, opaque.Open(engine)}
+	m.engine = testEngine{engine, engine.Transport()}
 	t.Cleanup(func() { _ = m.shutDown() })
 	return m, nil
 }

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/leasekeeper/lkactor/actors/internal/logtest"
+	"github.com/leasekeeper/lkactor/actors/testutil/logtest"
 )
 
 // delayDNS makes every lookup take some time.

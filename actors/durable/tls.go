@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"sync"
 
-	"github.com/leasekeeper/lkactor/actors/internal/certs"
+	"github.com/leasekeeper/lkactor/actors/certs"
 )
 
 // LoadTLS returns a value for [Cluster.TLS] from a member's folder in the output of "lkactor

@@ -1,15 +1,10 @@
 package fence
 
-import (
-	"github.com/leasekeeper/lkactor/actors/internal/opaque"
-	"github.com/leasekeeper/lkactor/actors/internal/source"
-)
+import "github.com/leasekeeper/lkactor/actors/internal/source"
 
 // A Source is a local file or directory for the Publish method of package filefence or s3fence.
 // [NewSource] creates one. It is safe for concurrent use.
-type Source struct{ sourceBox }
-
-type sourceBox = opaque.Box[*source.Source]
+type Source struct{ files *source.Source }
 
 // NewSource lists the file or directory at path, which may be a symbolic link.
 //
@@ -21,5 +16,10 @@ func NewSource(path string) (*Source, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Source{opaque.New(files)}, nil
+	return &Source{files}, nil
 }
+
+// Files returns the listing, through which a publisher reads the files.
+//
+// Unstable: it is exported for the publishers and the command, and any release may change it.
+func (s *Source) Files() *source.Source { return s.files }

@@ -13,8 +13,8 @@ import (
 	"github.com/asynkron/protoactor-go/router"
 
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/internal/logtest"
 	"github.com/leasekeeper/lkactor/actors/job"
+	"github.com/leasekeeper/lkactor/actors/testutil/logtest"
 )
 
 func newLoggingSystem() (*actor.ActorSystem, *logtest.Buffer) {

@@ -22,7 +22,6 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/internal/opaque"
 )
 
 // An Env is the environment of one test. It is safe for concurrent use.
@@ -54,7 +53,7 @@ func Run(t *testing.T, test func(t *testing.T, env *Env)) {
 			t.Fatal(err)
 		}
 
-		network := newNetwork(opaque.Open(engine))
+		network := newNetwork(engine.Transport())
 		env := &Env{System: system, Client: client.New(network), network: network}
 		t.Cleanup(func() {
 			env.checkLeaks(t, engine.Client())

@@ -17,8 +17,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/durable"
-	"github.com/leasekeeper/lkactor/actors/internal/opaque"
-	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/actors/testutil/journaltest"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -35,10 +34,10 @@ func openJournal(t *testing.T) *durable.Journal {
 // unready returns a journal that forwards requests to leader, and leaves everything else to
 // journal without starting it. It is not ready until another engine does that.
 func unready(journal *durable.Journal, leader fakeLeader) actors.Journal {
-	return opaque.New[sequencer.Journal](struct {
+	return journaltest.Wrap(struct {
 		fakeLeader
 		member
-	}{leader, opaque.Open(journal).(member)})
+	}{leader, journal.Backend().(member)})
 }
 
 // startUnready starts a server on an unready journal, which must get no request for a lock.

@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/actors"
-	"github.com/leasekeeper/lkactor/actors/internal/hooks"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -37,13 +36,12 @@ func divideFiles(limit uint64) (anonymous, owned int) {
 // connLimit returns how many connections a user with a quota may keep open on each member.
 func connLimit(quota actors.Quota) int { return quota.Sessions + quota.Watches + quota.InFlight }
 
-// The lkactor command checks the limit whenever it loads the users.
-func init() { hooks.CheckFileLimit = checkFileLimit }
-
-// checkFileLimit returns an error if the process has too few file descriptors for the connections
+// CheckFileLimit returns an error if the process has too few file descriptors for the connections
 // of users with these quotas, one for each user. A server still works then, but closes the excess
 // connections after one call each.
-func checkFileLimit(quotas []actors.Quota) error {
+//
+// Unstable: it is exported for the lkactor command, and any release may change it.
+func CheckFileLimit(quotas []actors.Quota) error {
 	var wanted int64
 	for _, quota := range quotas {
 		wanted += int64(connLimit(quota))

@@ -13,8 +13,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/actors"
-	"github.com/leasekeeper/lkactor/actors/internal/opaque"
 	"github.com/leasekeeper/lkactor/actors/server/internal/memory"
+	"github.com/leasekeeper/lkactor/actors/testutil/journaltest"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -38,7 +38,7 @@ func (l fakeLeader) Forward(calls []*sequencer.Call) bool {
 func startFollower(t *testing.T, config Config) (*harness, fakeLeader) {
 	leader := make(fakeLeader, maxBatchRequests)
 	config.Authenticate = byRole
-	engineConfig := actors.Config{Journal: opaque.New[sequencer.Journal](leader)}
+	engineConfig := actors.Config{Journal: journaltest.Wrap(leader)}
 	return startWith(t, newPipeListener(), config, engineConfig).as("user"), leader
 }
 

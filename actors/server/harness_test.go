@@ -24,7 +24,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/leasekeeper/lkactor/actors"
-	"github.com/leasekeeper/lkactor/actors/internal/opaque"
+	"github.com/leasekeeper/lkactor/actors/testutil/journaltest"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -95,8 +95,8 @@ func startOn(t testing.TB, l net.Listener, config Config) *harness {
 // startMember is like startOn, but gives the engine a journal.
 func startMember(t testing.TB, l net.Listener, config Config, journal actors.Journal) *harness {
 	t.Helper()
-	counting := countingJournal{opaque.Open(journal), opaque.Open(journal).(member), new(atomic.Int64)}
-	h := startWith(t, l, config, actors.Config{Journal: opaque.New[sequencer.Journal](counting)})
+	counting := countingJournal{journal.Backend(), journal.Backend().(member), new(atomic.Int64)}
+	h := startWith(t, l, config, actors.Config{Journal: journaltest.Wrap(counting)})
 	h.commits = counting.appends
 	return h
 }

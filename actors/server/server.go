@@ -20,7 +20,6 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/leasekeeper/lkactor/actors"
-	"github.com/leasekeeper/lkactor/actors/internal/opaque"
 	"github.com/leasekeeper/lkactor/actors/internal/throttle"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/access"
@@ -127,7 +126,7 @@ func New(engine *actors.Engine, config Config) *Server {
 		panic("server: nil engine")
 	}
 	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
-	s := &Server{engine: opaque.Open(engine), config: config}
+	s := &Server{engine: engine.Transport(), config: config}
 	s.member, _ = s.engine.Journal().(member)
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.conns = newConns()

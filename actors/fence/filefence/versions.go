@@ -14,7 +14,6 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/fence"
 	"github.com/leasekeeper/lkactor/actors/fence/internal/versions"
-	"github.com/leasekeeper/lkactor/actors/internal/opaque"
 )
 
 // Directory calls fill with an empty directory and publishes the result as a new version of name,
@@ -35,7 +34,7 @@ func (p *Publisher) Directory(
 func (p *Publisher) Publish(
 	ctx context.Context, scope string, token fence.Token, name string, src *fence.Source,
 ) (fence.Publication, error) {
-	files := opaque.Open(src)
+	files := src.Files()
 	return p.publishVersion(ctx, scope, token, name, files.FileName(), func(dir string) error {
 		return files.Copy(ctx, func(_ context.Context, file string, perm fs.FileMode, data *io.SectionReader) error {
 			path := filepath.Join(dir, filepath.FromSlash(file))

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/leasekeeper/lkactor/actors/fence/s3fence"
-	"github.com/leasekeeper/lkactor/actors/unsupported/miniotest"
+	"github.com/leasekeeper/lkactor/actors/testutil/miniotest"
 )
 
 // The example needs a store, so go test does not run it on its own.

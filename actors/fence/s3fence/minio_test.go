@@ -25,8 +25,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/fence"
 	"github.com/leasekeeper/lkactor/actors/fence/internal/versions"
-	"github.com/leasekeeper/lkactor/actors/internal/opaque"
-	"github.com/leasekeeper/lkactor/actors/unsupported/miniotest"
+	"github.com/leasekeeper/lkactor/actors/testutil/miniotest"
 )
 
 func TestMinIO(t *testing.T) {
@@ -501,13 +500,13 @@ func testProgressCountsUploadsOnly(h harness) {
 		_, err := contentMD5(data, 0, data.Size())
 		return err
 	}
-	h.want(opaque.Open(src).Copy(h.Context(), hash), nil)
-	if read, _ := opaque.Open(src).Progress(); read != 0 {
+	h.want(src.Files().Copy(h.Context(), hash), nil)
+	if read, _ := src.Files().Progress(); read != 0 {
 		h.Errorf("the checksums advanced the progress to %d bytes", read)
 	}
 	_, err := h.Publish(h.Context(), "s", 1, src)
 	h.want(err, nil)
-	if read, total := opaque.Open(src).Progress(); read != total {
+	if read, total := src.Files().Progress(); read != total {
 		h.Errorf("the upload advanced the progress to %d of %d bytes", read, total)
 	}
 }

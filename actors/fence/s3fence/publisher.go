@@ -20,7 +20,6 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/fence"
 	"github.com/leasekeeper/lkactor/actors/fence/internal/versions"
-	"github.com/leasekeeper/lkactor/actors/internal/opaque"
 )
 
 const (
@@ -127,7 +126,7 @@ func (p *Publisher) Publish(
 		Format: manifestFormat,
 		Scope:  scope,
 		Token:  token,
-		Path:   path.Join(versionsDir, version, opaque.Open(src).FileName()),
+		Path:   path.Join(versionsDir, version, src.Files().FileName()),
 	}
 	err := p.upload(ctx, version, src)
 	if err == nil {
@@ -159,7 +158,7 @@ func (p *Publisher) precheck(ctx context.Context, scope string, token fence.Toke
 }
 
 func (p *Publisher) upload(ctx context.Context, version string, src *fence.Source) error {
-	files := opaque.Open(src)
+	files := src.Files()
 	return files.Copy(ctx, func(ctx context.Context, name string, _ fs.FileMode, data *io.SectionReader) error {
 		opts := minio.PutObjectOptions{ContentType: mime.TypeByExtension(path.Ext(name))}
 		if err := p.putObject(ctx, versionsDir+version+"/"+name, data, opts); err != nil {

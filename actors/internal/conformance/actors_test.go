@@ -14,9 +14,9 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/actors"
-	"github.com/leasekeeper/lkactor/actors/internal/opaque"
 	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
 	"github.com/leasekeeper/lkactor/actors/internal/reference"
+	"github.com/leasekeeper/lkactor/actors/testutil/journaltest"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
@@ -39,7 +39,7 @@ func TestActorsMatchModel(t *testing.T) {
 
 func checkOnActors(t *testing.T, log []*pb.Command) error {
 	j := &journal{start: time.Now(), follower: machine.NewLive()}
-	config := actors.Config{Journal: opaque.New[sequencer.Journal](j), Logger: slog.New(slog.DiscardHandler)}
+	config := actors.Config{Journal: journaltest.Wrap(j), Logger: slog.New(slog.DiscardHandler)}
 	engine, err := actors.Start(newSystem(t), config)
 	if err != nil {
 		return err
@@ -129,7 +129,7 @@ func roundTrip(t *testing.T, engine *actors.Engine, cmd *pb.Command) *pb.Respons
 		noEffect := &pb.Request{Op: &pb.Request_CloseSession{CloseSession: closeUnknown}}
 		calls = append(calls, &sequencer.Call{Request: noEffect, Reply: func(*pb.Response) {}})
 	}
-	if err := opaque.Open(engine).Send(t.Context(), calls...); err != nil {
+	if err := engine.Transport().Send(t.Context(), calls...); err != nil {
 		return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "%v", err).Response()
 	}
 	select {

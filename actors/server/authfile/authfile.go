@@ -21,7 +21,6 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/leasekeeper/lkactor/actors"
-	"github.com/leasekeeper/lkactor/actors/internal/opaque"
 	"github.com/leasekeeper/lkactor/actors/server"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 )
@@ -49,13 +48,21 @@ func isLowerHex(s string) bool { return strings.Trim(s, "0123456789abcdef") == "
 
 // A File is a parsed auth file. It is immutable and safe for concurrent use.
 type File struct {
-	quotasBox // one for each user
-
+	users         []*server.User
 	byHash        map[string]*server.User
 	byCertificate map[string]*server.User
 }
 
-type quotasBox = opaque.Box[[]actors.Quota]
+// Quotas returns the quota of each user.
+//
+// Unstable: it is exported for the lkactor command, and any release may change it.
+func (f *File) Quotas() []actors.Quota {
+	var quotas []actors.Quota
+	for _, user := range f.users {
+		quotas = append(quotas, user.Quota)
+	}
+	return quotas
+}
 
 // Parse parses an auth file. Limits that the file omits have the defaults for a user in
 // docs/reference/limits.md. Parse returns an error if the file has an unknown field or assigns the
@@ -166,7 +173,7 @@ func (f *File) addUser(name string, fields *yaml.Node) error {
 		return fmt.Errorf("user name %q must be 1 to 128 bytes of letters, digits or characters of _.@:/+-", name)
 	}
 	user := &server.User{Name: name, Roles: make(map[string]server.Role), Quota: access.UserQuota()}
-	f.quotasBox = opaque.New(append(opaque.Open(f), user.Quota))
+	f.users = append(f.users, user)
 	return eachField(fields, func(field string, value *yaml.Node) error {
 		switch field {
 		case "keys":

@@ -240,3 +240,13 @@ func FuzzAuthFile(f *testing.F) {
 		}
 	})
 }
+
+func TestQuotasHaveTheLimitsOfTheFile(t *testing.T) {
+	f, err := Parse([]byte(example))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := f.Quotas(); len(got) != 2 || got[0].Sessions != 5 || got[1] != access.UserQuota() {
+		t.Errorf("got %+v", got)
+	}
+}

@@ -20,7 +20,7 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/leasekeeper/lkactor/actors/unsupported"
+	"github.com/leasekeeper/lkactor/actors/testutil/logtest"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
@@ -194,7 +194,7 @@ func TestJobsReloadCredentials(t *testing.T) {
 	}
 
 	var current atomic.Value
-	var handshakes unsupported.LogBuffer
+	var handshakes logtest.Buffer
 	current.Store("old")
 	gateway := newGateway(t, address, func(w http.ResponseWriter, r *http.Request) bool {
 		valid := r.Header.Get("Authorization") == "Bearer "+current.Load().(string)

@@ -20,7 +20,6 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/durable"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -148,7 +147,7 @@ func poison(t *testing.T, dir string) {
 	// Try each term until Append accepts the current one.
 	p := &pb.Proposal{Commands: []*pb.Command{{}}}
 	for {
-		err := unsupported.Journal(journal).Append(p)
+		err := journal.Backend().Append(p)
 		if !errors.Is(err, sequencer.ErrNotLogged) {
 			break
 		}

@@ -24,7 +24,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
+	"github.com/leasekeeper/lkactor/actors/testutil/logtest"
 )
 
 // testTimeout limits every wait. It is reached only when a test fails.
@@ -208,7 +208,7 @@ type process struct {
 	script string
 	cmd    *exec.Cmd
 	stdin  io.WriteCloser
-	out    unsupported.LogBuffer // stdout and stderr
+	out    logtest.Buffer // stdout and stderr
 	done   chan struct{}
 }
 

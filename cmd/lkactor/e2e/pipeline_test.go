@@ -20,7 +20,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/leasekeeper/lkactor/actors/unsupported"
+	"github.com/leasekeeper/lkactor/actors/testutil/logtest"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
@@ -91,7 +91,7 @@ func raisesTTL(r *http.Request, body []byte) bool {
 // stall sends the later commands of sh through a proxy that holds the matching requests back until
 // resume is called. reached returns once the first one has arrived.
 func stall(sh *shell, server string, matches func(*http.Request, []byte) bool) (reached, resume func()) {
-	var arrived unsupported.LogBuffer
+	var arrived logtest.Buffer
 	resumed := make(chan struct{})
 	proxy := intercept(sh.t, server, func(_ http.ResponseWriter, r *http.Request, body []byte) bool {
 		if !matches(r, body) {

@@ -21,7 +21,6 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
@@ -322,7 +321,8 @@ func (l *ledger) checkLeases(endpoints []string) {
 		for _, holder := range lock.Holders {
 			found[lock.Name] = holder.Lease.Token
 			if !strings.HasPrefix(lock.Name, "kept/") {
-				_, err := unsupported.CloseSession(ctx, c, holder.Session.Id)
+				req := &pb.CloseSessionRequest{SessionId: holder.Session.Id}
+				_, err := c.Do(ctx, &pb.Request{Op: &pb.Request_CloseSession{CloseSession: req}})
 				check(l.t, err)
 			}
 		}

@@ -21,7 +21,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"github.com/leasekeeper/lkactor/actors/unsupported/miniotest"
+	"github.com/leasekeeper/lkactor/actors/testutil/miniotest"
 )
 
 func TestPublishOnMinIO(t *testing.T) {

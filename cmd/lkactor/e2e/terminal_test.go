@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/leasekeeper/lkactor/actors/unsupported"
+	"github.com/leasekeeper/lkactor/actors/testutil/logtest"
 )
 
 // converse runs a script on a new terminal. The dialog alternates between a pattern to await and
@@ -43,7 +43,7 @@ func (sh *shell) converse(script string, dialog ...string) string {
 	defer cmd.Wait()
 	defer pty.Close() // hangs up on anything that is still running
 
-	var out unsupported.LogBuffer
+	var out logtest.Buffer
 	go io.Copy(&out, pty)
 	for step := range slices.Chunk(dialog, 2) {
 		await(t, step[0], out.String)

@@ -12,7 +12,7 @@ import (
 	"syscall"
 
 	"github.com/leasekeeper/lkactor/actors/fence/sqlfence"
-	"github.com/leasekeeper/lkactor/actors/unsupported/sqltest"
+	"github.com/leasekeeper/lkactor/actors/testutil/sqltest"
 )
 
 // demo runs both workers and prints their progress.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leasekeeper/lkactor/actors/unsupported/sqltest"
+	"github.com/leasekeeper/lkactor/actors/testutil/sqltest"
 )
 
 func TestLateWrite(t *testing.T) {

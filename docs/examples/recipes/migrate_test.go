@@ -12,7 +12,7 @@ import (
 	_ "github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/leasekeeper/lkactor/actors/fence"
-	"github.com/leasekeeper/lkactor/actors/unsupported/sqltest"
+	"github.com/leasekeeper/lkactor/actors/testutil/sqltest"
 )
 
 func TestMigrateAppliesEachStepOnce(t *testing.T) {

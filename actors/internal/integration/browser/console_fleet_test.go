@@ -15,8 +15,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/leasekeeper/lkactor/actors/internal/opaque"
 	"github.com/leasekeeper/lkactor/actors/server"
+	"github.com/leasekeeper/lkactor/actors/testutil/journaltest"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -67,7 +67,7 @@ func (p *past) serve(t *testing.T, config server.Config) *consoleServer {
 			t.Fatalf("%v: %v", cmd, err)
 		}
 	}
-	return startServer(t, opaque.New[sequencer.Journal](p), config)
+	return startServer(t, journaltest.Wrap(p), config)
 }
 
 // addTicks adds a tick for each second outside the outages. Without them, every expiry would look

@@ -23,7 +23,6 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/durable"
-	"github.com/leasekeeper/lkactor/actors/internal/opaque"
 	"github.com/leasekeeper/lkactor/actors/server"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -67,7 +66,7 @@ type member interface {
 	Leader() string
 }
 
-func (s *consoleServer) member() member { return opaque.Open(s.journal).(member) }
+func (s *consoleServer) member() member { return s.journal.Backend().(member) }
 
 func (s *consoleServer) stop() {
 	_ = s.server.Close()
@@ -79,7 +78,7 @@ func (s *consoleServer) stop() {
 
 func (s *consoleServer) send(req *pb.Request) *pb.Response {
 	s.t.Helper()
-	resp, err := opaque.Open(s.engine).RoundTrip(s.t.Context(), req)
+	resp, err := s.engine.Transport().RoundTrip(s.t.Context(), req)
 	must(s.t, err)
 	if err := resp.GetError(); err != nil {
 		s.t.Fatal(err)

@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/leasekeeper/lkactor/actors/internal/logtest"
+	"github.com/leasekeeper/lkactor/actors/testutil/logtest"
 )
 
 // A host is a machine with its own network and mounts. Namespaces belong to threads, so a host is a

@@ -24,7 +24,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/fence"
 	"github.com/leasekeeper/lkactor/actors/fence/sqlfence"
-	"github.com/leasekeeper/lkactor/actors/unsupported/sqltest"
+	"github.com/leasekeeper/lkactor/actors/testutil/sqltest"
 )
 
 // testTimeout stops a test that hangs.

@@ -11,8 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
+	"github.com/leasekeeper/lkactor/actors/client/transport"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -93,8 +92,8 @@ the addresses in --server belong to different clusters.`,
 	out := cli.NewReporter(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var unresolved []error
-		getStatus := func(ctx context.Context, cfg client.Config) (status *pb.ClusterStatus, err error) {
-			status, unresolved, err = unsupported.ClusterStatus(ctx, cfg)
+		getStatus := func(ctx context.Context, cfg transport.Config) (status *pb.ClusterStatus, err error) {
+			status, unresolved, err = transport.ClusterStatus(ctx, cfg)
 			return status, err
 		}
 		status, err := cli.Reach(cmd.Context(), &conn, getStatus)

@@ -12,8 +12,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leasekeeper/lkactor/actors/certs"
 	"github.com/leasekeeper/lkactor/actors/server/authfile"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 )
 
@@ -202,13 +202,13 @@ func (s *setup) memberFolder(m member) (folder, error) {
 		return nil, err
 	}
 	return folder{
-		"server.pem":               server.cert,
-		"server.key":               server.key,
-		unsupported.MemberCertFile: peer.cert,
-		unsupported.MemberKeyFile:  peer.key,
-		unsupported.ClusterCAFile:  s.clusterCA.cert,
-		authFile:                   s.auth,
-		memberEnvFile:              s.memberEnvironment(m, string(oldEnv)),
+		"server.pem":   server.cert,
+		"server.key":   server.key,
+		certs.CertFile: peer.cert,
+		certs.KeyFile:  peer.key,
+		certs.CAFile:   s.clusterCA.cert,
+		authFile:       s.auth,
+		memberEnvFile:  s.memberEnvironment(m, string(oldEnv)),
 	}, nil
 }
 
@@ -226,9 +226,9 @@ func (s *setup) memberEnvironment(m member, old string) []byte {
 		lines = append(lines,
 			"LKACTOR_CLUSTER="+formatMembers(s.members),
 			"LKACTOR_CLUSTER_LISTEN="+listen.address(),
-			"LKACTOR_CLUSTER_CA="+unsupported.ClusterCAFile,
-			"LKACTOR_CLUSTER_CERT="+unsupported.MemberCertFile,
-			"LKACTOR_CLUSTER_KEY="+unsupported.MemberKeyFile)
+			"LKACTOR_CLUSTER_CA="+certs.CAFile,
+			"LKACTOR_CLUSTER_CERT="+certs.CertFile,
+			"LKACTOR_CLUSTER_KEY="+certs.KeyFile)
 	}
 	if old == "" {
 		lines = append(lines,

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/leasekeeper/lkactor/actors/unsupported"
+	"github.com/leasekeeper/lkactor/actors/certs"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 )
 
@@ -200,7 +200,7 @@ func (s *setup) stepsAfterUpdate(previous []member) string {
 		lines = append(lines, "The leader cannot be removed; use 'lkactor cluster transfer-leader' first.")
 	}
 	for _, name := range removed {
-		key := filepath.Join(name, unsupported.MemberKeyFile)
+		key := filepath.Join(name, certs.KeyFile)
 		lines = append(lines, "Finally, stop "+name+" and destroy every copy of "+key+
 			", because it can still act as a member.")
 	}

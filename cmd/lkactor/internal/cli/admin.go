@@ -6,8 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
+	"github.com/leasekeeper/lkactor/actors/client/transport"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
 
@@ -18,11 +17,20 @@ const adminTimeout = 10 * time.Minute
 type AdminConn = pbconnect.AdminServiceClient
 
 // AdminCommand adds the connection flags to cmd and sets its RunE. The command connects, and then
-// calls run inside client.Client.Admin.
+// calls run inside [transport.Client.Admin].
 func AdminCommand(cmd *cobra.Command, run func(context.Context, AdminConn, []string) error) *cobra.Command {
-	return connectedCommand(cmd, adminTimeout, func(ctx context.Context, c *client.Client, args []string) error {
-		return unsupported.Admin(ctx, c, func(ctx context.Context, admin AdminConn) error {
-			return run(ctx, admin, args)
-		})
-	})
+	var conn Connection
+	conn.AddFlags(cmd.Flags())
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		c, err := Reach(cmd.Context(), &conn, transport.Dialer{}.Dial)
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		ctx, cancel := context.WithTimeout(cmd.Context(), adminTimeout)
+		defer cancel()
+		err = c.Admin(ctx, func(ctx context.Context, admin AdminConn) error { return run(ctx, admin, args) })
+		return ServiceError(err)
+	}
+	return cmd
 }

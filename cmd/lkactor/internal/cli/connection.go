@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/client/transport"
 )
 
 const (
@@ -43,7 +44,7 @@ func (c *Connection) AddFlags(f *pflag.FlagSet) {
 
 // config combines the flags with the environment and reads the files that they name. TLS is used
 // if a certificate flag is set or an endpoint is not on loopback.
-func (c *Connection) config() (config client.Config, err error) {
+func (c *Connection) config() (config transport.Config, err error) {
 	if c.Timeout <= 0 {
 		return config, Exitf(ExitUsage, "--connect-timeout must be positive")
 	}
@@ -75,12 +76,14 @@ func (c *Connection) config() (config client.Config, err error) {
 
 // Dial returns a client, which the caller must close.
 func (c *Connection) Dial(ctx context.Context) (*client.Client, error) {
-	return Reach(ctx, c, client.Dial)
+	return Reach(ctx, c, func(ctx context.Context, config transport.Config) (*client.Client, error) {
+		return client.Dial(ctx, client.Config(config))
+	})
 }
 
 // Reach calls connect with the configuration in c, limited by --connect-timeout.
 func Reach[T any](
-	ctx context.Context, c *Connection, connect func(context.Context, client.Config) (*T, error),
+	ctx context.Context, c *Connection, connect func(context.Context, transport.Config) (*T, error),
 ) (*T, error) {
 	config, err := c.config()
 	if err != nil {

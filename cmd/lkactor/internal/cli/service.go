@@ -12,8 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/leasekeeper/lkactor/actors/certs"
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -26,13 +26,6 @@ const (
 
 // ClientCommand adds the connection flags to cmd and makes it call run with a connected client.
 func ClientCommand(cmd *cobra.Command, run func(context.Context, *client.Client, []string) error) *cobra.Command {
-	return connectedCommand(cmd, commandTimeout, run)
-}
-
-// connectedCommand is like ClientCommand, but gives run the specified time.
-func connectedCommand(
-	cmd *cobra.Command, timeout time.Duration, run func(context.Context, *client.Client, []string) error,
-) *cobra.Command {
 	var conn Connection
 	conn.AddFlags(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -41,7 +34,7 @@ func connectedCommand(
 			return err
 		}
 		defer c.Close()
-		ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
+		ctx, cancel := context.WithTimeout(cmd.Context(), commandTimeout)
 		defer cancel()
 		return ServiceError(run(ctx, c, args))
 	}
@@ -120,7 +113,7 @@ func loadCA(flag, file string) (*x509.CertPool, error) {
 	if err != nil {
 		return nil, Exitf(ExitConfig, "%s: %w", flag, err)
 	}
-	pool, err := unsupported.ParseCertPool(text)
+	pool, err := certs.ParsePool(text)
 	if err != nil {
 		return nil, Exitf(ExitConfig, "%s: %s: %w", flag, file, err)
 	}

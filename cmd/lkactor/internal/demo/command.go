@@ -10,7 +10,6 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/server"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 )
 
@@ -58,7 +57,7 @@ func runDemo(cmd *cobra.Command) error {
 	defer c.Close()
 
 	fmt.Fprintf(out, "The console is at http://%s\n", address)
-	fleet := New(c, unsupported.Transport(engine), out)
+	fleet := New(c, engine.Transport(), out)
 	if err := fleet.Play(ctx); err != nil || !cli.IsTerminal(out) {
 		return cli.ServiceError(err)
 	}

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 )
 
@@ -25,7 +24,7 @@ func TestIdleJobsLeaveTheFrozenJobsLockAlone(t *testing.T) {
 		defer c.Close()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		New(c, unsupported.Transport(engine), io.Discard).Idle(ctx)
+		New(c, engine.Transport(), io.Discard).Idle(ctx)
 		if lock, err := c.GetLock(t.Context(), frozenLock); err != nil || lock.LastToken != 0 {
 			t.Errorf("got %v and error %v, want a lock that was never granted", lock, err)
 		}

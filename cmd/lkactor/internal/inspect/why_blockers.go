@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -75,10 +74,11 @@ func (b *blocker) MarshalJSON() ([]byte, error) {
 }
 
 func printRootBlockers(ctx context.Context, c *client.Client, out *cli.Reporter) error {
-	stats, err := unsupported.GetStats(ctx, c)
+	resp, err := c.Do(ctx, &pb.Request{Op: &pb.Request_GetStats{GetStats: new(pb.GetStatsRequest)}})
 	if err != nil {
-		return err
+		return fmt.Errorf("get stats: %w", err)
 	}
+	stats := resp.GetGetStats()
 	stderr := out.Cmd.ErrOrStderr()
 	var roots []*blocker
 	for _, root := range stats.Roots {

@@ -7,7 +7,6 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -19,7 +18,7 @@ const maxRefusingLeases = 20
 
 // printRefusingLeases prints a table of the leases that have refused requests, if there are any.
 func printRefusingLeases(ctx context.Context, c *client.Client, out *cli.Reporter) error {
-	leases, err := unsupported.RefusingLeases(ctx, c, &pb.ListProblemsRequest{PageSize: maxRefusingLeases})
+	leases, err := listRefusingLeases(ctx, c, &pb.ListProblemsRequest{PageSize: maxRefusingLeases})
 	if err != nil || len(leases) == 0 {
 		return err
 	}
@@ -58,7 +57,7 @@ func (t *waitTree) addRefusals(ctx context.Context) error {
 	seen := make(map[string]bool) // a session is often named after its lock
 	for _, req := range requests {
 		req.PageSize = maxRefusingLeases
-		leases, err := unsupported.RefusingLeases(ctx, t.client, req)
+		leases, err := listRefusingLeases(ctx, t.client, req)
 		if err != nil {
 			return err
 		}
@@ -74,4 +73,14 @@ func (t *waitTree) addRefusals(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// listRefusingLeases returns the current leases that match req and have made an acquire fail. Those
+// that had been held the longest by then come first.
+func listRefusingLeases(ctx context.Context, c *client.Client, req *pb.ListProblemsRequest) ([]*pb.RefusingLease, error) {
+	resp, err := c.Do(ctx, &pb.Request{Op: &pb.Request_ListProblems{ListProblems: req}})
+	if err != nil {
+		return nil, fmt.Errorf("list problems: %w", err)
+	}
+	return resp.GetListProblems().GetRefusingLeases(), nil
 }

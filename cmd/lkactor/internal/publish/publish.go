@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leasekeeper/lkactor/actors/fence"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 )
 
@@ -103,7 +102,7 @@ func showProgress(w io.Writer, src *fence.Source) (stop func()) {
 		return func() {}
 	}
 	draw := func() {
-		read, total := unsupported.Progress(src)
+		read, total := src.Files().Progress()
 		percent := int64(100)
 		if total > 0 {
 			percent = 100 * read / total

@@ -16,7 +16,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/run/guard"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -147,7 +146,7 @@ func (a *acquireFlags) checkQuota(ctx context.Context, c *client.Client) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, a.conn.Timeout)
 	defer cancel()
-	maxTTL, err := unsupported.MaxTTL(ctx, c)
+	maxTTL, err := c.MaxTTL(ctx)
 	if err != nil {
 		return cli.ServiceError(err)
 	}

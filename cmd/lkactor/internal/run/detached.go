@@ -5,15 +5,16 @@ package run
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"strconv"
 	"time"
 
 	"github.com/google/uuid"
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -100,9 +101,14 @@ func (s detachedSession) check(leases []*pb.Lease) error {
 // renew extends the session by its TTL, which it first raises to ttl if that is longer, and checks
 // its leases.
 func (s detachedSession) renew(ctx context.Context, c *client.Client, ttl time.Duration) ([]*pb.Lease, error) {
-	leases, err := unsupported.KeepAlive(ctx, c, s.id, ttl)
-	if err != nil {
-		return nil, sessionError(s.id, err)
+	req := &pb.KeepAliveRequest{SessionId: s.id}
+	if ttl != 0 {
+		req.Ttl = durationpb.New(ttl)
 	}
+	resp, err := c.Do(ctx, &pb.Request{Op: &pb.Request_KeepAlive{KeepAlive: req}})
+	if err != nil {
+		return nil, sessionError(s.id, fmt.Errorf("extend session %q: %w", s.id, err))
+	}
+	leases := resp.GetKeepAlive().GetLeases()
 	return leases, s.check(leases)
 }

@@ -16,7 +16,6 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/run/guard"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -75,7 +74,7 @@ func inBubble(t *testing.T, test func(*testing.T, *harness)) {
 			check(t, engine.Stop(context.Background()))
 			system.Shutdown()
 		})
-		h := &harness{t: t, engine: unsupported.Transport(engine), start: time.Now()}
+		h := &harness{t: t, engine: engine.Transport(), start: time.Now()}
 		h.client = h.connect(h.engine.RoundTrip)
 		test(t, h)
 	})

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/run/guard"
 )
@@ -83,7 +82,7 @@ func (f *lockFlags) claims(onWait client.Option) []client.Claim {
 
 // warnIfTooFar warns if --ttl is too short for the distance to the service.
 func (f *lockFlags) warnIfTooFar(c *client.Client, stderr io.Writer) {
-	if safe, latency := unsupported.SafeTTL(c); f.ttl < safe {
+	if safe, latency := c.SafeTTL(); f.ttl < safe {
 		cli.PrintLine(stderr, fmt.Sprintf("lkactor: the TTL is too short for the latency of the lock service (%v), "+
 			"so a failover can stop this job; use --ttl %v or more", latency, safe))
 	}

@@ -4,13 +4,13 @@ package run
 
 import (
 	"context"
+	"fmt"
 	"os/signal"
 	"syscall"
 
 	"github.com/spf13/cobra"
 
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -35,10 +35,12 @@ That includes a session that an earlier 'lkactor release' has ended.`,
 }
 
 func release(ctx context.Context, c *client.Client, s detachedSession, leases []*pb.Lease) ([]*pb.Lease, error) {
-	resp, err := unsupported.CloseSession(ctx, c, s.id)
+	req := &pb.CloseSessionRequest{SessionId: s.id}
+	result, err := c.Do(ctx, &pb.Request{Op: &pb.Request_CloseSession{CloseSession: req}})
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("close session %q: %w", s.id, err)
 	}
+	resp := result.GetCloseSession()
 	// If a duplicate of the request has closed the session, the response lists nothing. The leases
 	// from just before the request still show whether they were held until the work was done.
 	if resp.Closed {

@@ -20,7 +20,6 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/run/guard"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -55,7 +54,7 @@ func TestJobToleratesOutage(t *testing.T) {
 		}
 		defer func() { _ = engine.Stop(t.Context()) }()
 
-		direct := unsupported.Transport(engine)
+		direct := engine.Transport()
 		var jobs sync.WaitGroup
 		test := func(ttl, start, length time.Duration, silent, want bool) {
 			name := fmt.Sprintf("TTL %v, outage of %v after %v, silent %t", ttl, length, start, silent)

@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/leasekeeper/lkactor/actors/certs"
 	"github.com/leasekeeper/lkactor/actors/durable"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 )
 
@@ -76,9 +76,9 @@ func (j *journalFlags) config(files *reloader) (config durable.Config, err error
 	}
 	address := config.Cluster.Members[j.id]
 	config.Cluster.TLS, err = watchFiles(files, flags, func(contents [][]byte) (*tls.Config, error) {
-		ca := unsupported.PEMFile{Path: j.ca, Data: contents[0]}
-		cert := unsupported.PEMFile{Path: j.cert, Data: contents[1]}
-		key := unsupported.PEMFile{Path: j.key, Data: contents[2]}
+		ca := certs.File{Path: j.ca, Data: contents[0]}
+		cert := certs.File{Path: j.cert, Data: contents[1]}
+		key := certs.File{Path: j.key, Data: contents[2]}
 		tlsConfig, err := parseClusterTLS(ca, cert, key, j.id, address)
 		if err != nil {
 			return nil, err

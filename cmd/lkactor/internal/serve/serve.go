@@ -25,7 +25,6 @@ import (
 	"github.com/leasekeeper/lkactor/actors/durable"
 	"github.com/leasekeeper/lkactor/actors/server"
 	"github.com/leasekeeper/lkactor/actors/server/authfile"
-	"github.com/leasekeeper/lkactor/actors/unsupported"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/access"
@@ -104,7 +103,7 @@ func (s *serveFlags) run(ctx context.Context, stdout io.Writer, log *serverLog) 
 		users, err := watchFiles(files, "--auth-file", func(contents [][]byte) (*authfile.File, error) {
 			file, err := authfile.Parse(contents[0])
 			if err == nil {
-				warnIfFewFiles(logger, unsupported.Quotas(file)...)
+				warnIfFewFiles(logger, file.Quotas()...)
 			}
 			return file, err
 		}, s.authFile)
@@ -179,7 +178,7 @@ func (s *serveFlags) run(ctx context.Context, stdout io.Writer, log *serverLog) 
 }
 
 func warnIfFewFiles(logger *slog.Logger, quotas ...actors.Quota) {
-	if err := unsupported.CheckFileLimit(quotas); err != nil {
+	if err := server.CheckFileLimit(quotas); err != nil {
 		logger.Warn("the limit of open files is too low", "error", err)
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/leasekeeper/lkactor/actors/unsupported"
+	"github.com/leasekeeper/lkactor/actors/certs"
 )
 
 // tlsConfig returns the configuration of the clients' port, or nil for plaintext.
@@ -26,7 +26,7 @@ func (s *serveFlags) tlsConfig(files *reloader) (*tls.Config, error) {
 		// Reject a certificate outside its validity period only on a reload. At startup there is no
 		// previous certificate to fall back on, so serve it and let clients report the problem.
 		if isReload && !isCurrent(pair.Leaf) {
-			return &pair, unsupported.CertValidityError(pair.Leaf)
+			return &pair, certs.ValidityError(pair.Leaf)
 		}
 		return &pair, nil
 	}, s.tlsCert, s.tlsKey)
@@ -37,7 +37,7 @@ func (s *serveFlags) tlsConfig(files *reloader) (*tls.Config, error) {
 	var clientCAs func() *x509.CertPool
 	if s.clientCA != "" {
 		clientCAs, err = watchFiles(files, "--client-ca", func(contents [][]byte) (*x509.CertPool, error) {
-			pool, err := unsupported.ParseCertPool(contents[0])
+			pool, err := certs.ParsePool(contents[0])
 			if err != nil {
 				return nil, err
 			}
@@ -61,9 +61,9 @@ func (s *serveFlags) tlsConfig(files *reloader) (*tls.Config, error) {
 
 // parseClusterTLS returns the TLS configuration for the named member at address. It rejects the
 // certificate if other members with the same CA bundle would reject it.
-func parseClusterTLS(ca, cert, key unsupported.PEMFile, name, address string) (*tls.Config, error) {
+func parseClusterTLS(ca, cert, key certs.File, name, address string) (*tls.Config, error) {
 	host, _, _ := net.SplitHostPort(address) // checked by durable.Open
-	config, err := unsupported.ParseMemberTLS(ca, cert, key, host)
+	config, err := certs.ParseMember(ca, cert, key, host)
 	if err != nil {
 		return nil, err
 	}
@@ -82,7 +82,7 @@ func isCurrent(c *x509.Certificate) bool {
 
 // parseKeyPair is like tls.X509KeyPair, but rejects a truncated chain.
 func parseKeyPair(cert, key []byte) (tls.Certificate, error) {
-	if _, err := unsupported.ParseCertPool(cert); err != nil {
+	if _, err := certs.ParsePool(cert); err != nil {
 		return tls.Certificate{}, err
 	}
 	return tls.X509KeyPair(cert, key)

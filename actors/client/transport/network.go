@@ -1,6 +1,7 @@
-package client
+package transport
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/internal/resolve"
+	"github.com/leasekeeper/lkactor/actors/internal/timing"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -39,6 +41,7 @@ type network struct {
 	routes    []*route
 	resolver  *resolve.Dialer
 	log       *slog.Logger
+	anyMember bool // see Dialer
 	latency   minLatency
 	verifying chan struct{} // a semaphore, so that concurrent writes share a probe
 
@@ -71,7 +74,7 @@ func newNetwork(ctx context.Context, cfg Config, resolver *resolve.Dialer) *netw
 		ctx:       ctx,
 		endpoints: slices.Clone(cfg.Endpoints),
 		resolver:  resolver,
-		log:       cfg.Logger,
+		log:       cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)),
 		verifying: make(chan struct{}, 1),
 		cfg:       cfg,
 		failures:  make(map[string]error),
@@ -133,6 +136,7 @@ func (n *network) conn(r *route) *conn {
 	n.reload = true
 	r.conn = newConn(n.ctx, n.cfg, r.endpoint, n.resolver)
 	r.conn.route = r
+	r.conn.anyMember = n.anyMember
 	r.conn.latency = &n.latency
 	return r.conn
 }
@@ -140,10 +144,10 @@ func (n *network) conn(r *route) *conn {
 // try sends an idempotent request on a route. While the member answers that it has no leader, try
 // stays with it and sends the request again, because the other members have none either. It gives up
 // if the route fails in any other way, or is discarded.
-func (n *network) try(ctx context.Context, r *route, req *pb.Request) (reply, error) {
+func (n *network) try(ctx context.Context, r *route, req *pb.Request) (Reply, error) {
 	began := time.Now()
 	c := n.conn(r)
-	ctx, cancel := withCancelOf(ctx, c.closed)
+	ctx, cancel := timing.WithCancelOf(ctx, c.closed)
 	defer cancel()
 	for {
 		endTurn := func() {}
@@ -185,7 +189,7 @@ func (n *network) awaitTurn(ctx context.Context, r *route, req *pb.Request) (end
 		<-turn
 		return func() {}
 	}
-	sleep(ctx, time.Until(resume))
+	timing.Sleep(ctx, time.Until(resume))
 	return func() { <-turn }
 }
 
@@ -250,7 +254,7 @@ func (n *network) fail(r *route, err error) {
 func (n *network) reportAbandoned(began time.Time, abandoned int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if time.Since(began) >= minRetryAfter && !n.responded.After(began) {
+	if time.Since(began) >= MinRetryAfter && !n.responded.After(began) {
 		n.abandoned = max(n.abandoned, abandoned+1)
 	}
 }

@@ -1,4 +1,4 @@
-package client
+package transport
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/leasekeeper/lkactor/actors/internal/timing"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
@@ -231,7 +232,7 @@ func TestBatchIsCanceledASecondAfterItsLastCallerHasLeft(t *testing.T) {
 		b.write(within(t, time.Minute), "v")
 		time.Sleep(maxBatchDelay)
 		b.batch(1).answer(0, "ok")
-		sleep(b.batch(1).ctx, time.Hour)
+		timing.Sleep(b.batch(1).ctx, time.Hour)
 		if got := time.Since(b.member.start); got != time.Minute+time.Second {
 			t.Errorf("the batch ended after %v", got)
 		}
@@ -242,7 +243,7 @@ func TestEachKindOfRequestHasItsOwnQueue(t *testing.T) {
 	withBatches(t, func(t *testing.T, b *batchTest) {
 		getLock := &pb.Request{Op: &pb.Request_GetLock{GetLock: new(pb.GetLockRequest)}}
 		for rpc, req := range map[string]*pb.Request{
-			"KeepAlive": new(Session).keepAliveRequest(),
+			"KeepAlive": keepAliveRequest,
 			"Release":   {Op: &pb.Request_Release{Release: new(pb.ReleaseRequest)}},
 			"GetLock":   getLock,
 		} {
@@ -252,7 +253,7 @@ func TestEachKindOfRequestHasItsOwnQueue(t *testing.T) {
 		}
 		b.start(t.Context(), getLock) // reads are never batched
 		b.wantSizes(t, "[]")
-		b.start(t.Context(), new(Session).keepAliveRequest())
+		b.start(t.Context(), keepAliveRequest)
 		b.start(t.Context(), &pb.Request{Op: &pb.Request_Renew{Renew: new(pb.RenewRequest)}})
 		b.wantSizes(t, "[1 1]")
 	})

@@ -1,4 +1,4 @@
-package client
+package transport
 
 import (
 	"context"
@@ -22,7 +22,7 @@ import (
 const (
 	// pingAfter is the silence before an HTTP/2 ping. A canceled call leaves such a connection open,
 	// so only a ping replaces it if no caller waits long enough for a second route. It exceeds
-	// maxKeepAliveInterval, so a client with a session sends no pings.
+	// the longest keepalive interval, so a client with a session sends no pings.
 	pingAfter = 10 * time.Second
 	// idleTimeout closes the connections of routes that have lost a race.
 	idleTimeout      = 30 * time.Second
@@ -90,7 +90,7 @@ type conn struct {
 
 // newConn returns a conn that connects on first use. Its batches are canceled when ctx is done.
 func newConn(ctx context.Context, cfg Config, endpoint string, resolver *resolve.Dialer) *conn {
-	c := &conn{url: cfg.scheme() + "://" + endpoint, apiKey: cfg.APIKey, anyMember: cfg.anyMember, latency: new(minLatency)}
+	c := &conn{url: cfg.scheme() + "://" + endpoint, apiKey: cfg.APIKey, latency: new(minLatency)}
 	dial := func(ctx context.Context, _, address string) (net.Conn, error) {
 		// A dial outlives its request, so that a later one can use the connection.
 		ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
@@ -118,13 +118,6 @@ func newConn(ctx context.Context, cfg Config, endpoint string, resolver *resolve
 	return c
 }
 
-// proxy returns the proxy that the environment sets for an endpoint, or nil.
-func (cfg Config) proxy(endpoint string) *url.URL {
-	target := &url.URL{Scheme: cfg.scheme(), Host: endpoint}
-	proxy, _ := http.ProxyFromEnvironment(&http.Request{URL: target}) // each call reports the error
-	return proxy
-}
-
 // checkTunnel reports a proxy's refusal, for which net/http would give only the status text.
 func checkTunnel(_ context.Context, _ *url.URL, _ *http.Request, resp *http.Response) error {
 	if resp.StatusCode != http.StatusOK {
@@ -146,7 +139,7 @@ func (c *conn) finishCall() {
 	}
 }
 
-// RoundTrip implements [Transport].
+// RoundTrip implements [RoundTripper].
 func (c *conn) RoundTrip(ctx context.Context, req *pb.Request) (resp *pb.Response, err error) {
 	size, invalid := encodedSize(req)
 	if invalid != nil {

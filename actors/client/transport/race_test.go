@@ -1,4 +1,4 @@
-package client
+package transport
 
 import (
 	"context"
@@ -19,21 +19,26 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/actors/internal/resolve"
+	"github.com/leasekeeper/lkactor/actors/internal/timing"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 const ms = time.Millisecond
 
 var (
-	noLeader    = answerReason(pb.Reason_REASON_NOT_LOGGED)
-	tooBusy     = answerError(&pb.Error{Reason: pb.Reason_REASON_NOT_LOGGED, RetryAfter: durationpb.New(time.Minute)})
-	openRequest = &pb.Request{Op: &pb.Request_OpenSession{OpenSession: new(pb.OpenSessionRequest)}}
+	noLeader         = answerReason(pb.Reason_REASON_NOT_LOGGED)
+	tooBusy          = answerError(&pb.Error{Reason: pb.Reason_REASON_NOT_LOGGED, RetryAfter: durationpb.New(time.Minute)})
+	keepAliveRequest = &pb.Request{Op: &pb.Request_KeepAlive{KeepAlive: new(pb.KeepAliveRequest)}}
+	openRequest      = &pb.Request{Op: &pb.Request_OpenSession{OpenSession: new(pb.OpenSessionRequest)}}
 )
 
-// keepAlive sends the keepalive of a session with the default TTL.
-func keepAlive(ctx context.Context, c *Client) (reply, error) {
-	s := &Session{client: c, ctx: c.ctx, ttl: defaultSessionTTL}
-	return s.newKeepAliveCall().run(ctx)
+const defaultSessionTTL = 15 * time.Second
+
+// keepAlive sends a keepalive as a session with the default TTL does.
+func keepAlive(ctx context.Context, c *Client) (Reply, error) {
+	call := c.NewCall(c.ctx, keepAliveRequest, defaultSessionTTL/8)
+	call.FailOverWithin(defaultSessionTTL / 3)
+	return call.Run(ctx)
 }
 
 // concurrently calls fn n times, one call per interval, and waits for them.
@@ -102,7 +107,7 @@ func TestResultOfDial(t *testing.T) {
 				}
 				if err == nil {
 					wantResult(t, getLock(within(t, time.Second), c), nil)
-					wantResult(t, c.Close(), nil)
+					c.Close()
 				}
 			})
 		})
@@ -116,14 +121,14 @@ func TestDialAnyMemberPrefersOneWithALeader(t *testing.T) {
 		t.Run(members, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := newFakeCluster(t, len(members))
-				f.cfg.anyMember = true
+				f.anyMember = true
 				for i, m := range f.members {
 					m.down.Store(members[i] == 'c')
 					if members[i] != 'n' {
 						continue
 					}
 					m.on(anyRPC, func(w http.ResponseWriter, r *http.Request) {
-						if sleep(r.Context(), leaderWait) {
+						if timing.Sleep(r.Context(), leaderWait) {
 							noLeader(w, r)
 						}
 					})
@@ -174,7 +179,7 @@ func TestKeepAliveFindsAWayInTime(t *testing.T) {
 					t.Errorf("got %v after %v, want a response after %v", err, took, test.want)
 				}
 				// The deadlines of the leases count from this time.
-				if age := time.Since(r.sent); age != 3*test.distance {
+				if age := time.Since(r.Sent); age != 3*test.distance {
 					t.Errorf("the reply claims to have been sent %v ago", age)
 				}
 			})
@@ -219,24 +224,10 @@ func TestLateAnswerCountsFromItsOwnAttempt(t *testing.T) {
 			m.on(anyRPC, answerAfter(8*time.Second))
 		}
 		r, err := keepAlive(t.Context(), c)
-		if err != nil || !r.sent.Equal(members[0].start) {
-			t.Errorf("got %v, sent after %v", err, r.sent.Sub(members[0].start))
+		if err != nil || !r.Sent.Equal(members[0].start) {
+			t.Errorf("got %v, sent after %v", err, r.Sent.Sub(members[0].start))
 		}
 	})
-}
-
-func TestDialedKeepAliveLeavesTimeForOtherRoutes(t *testing.T) {
-	for ttl, want := range map[time.Duration]time.Duration{
-		300 * ms:         100 * ms,
-		6 * time.Second:  750 * ms,
-		15 * time.Second: 3 * time.Second,
-		time.Hour:        3 * time.Second,
-	} {
-		s := &Session{client: &Client{network: new(network)}, ctx: t.Context(), ttl: ttl}
-		if got := s.newKeepAliveCall().retryAfter; got != want {
-			t.Errorf("with a TTL of %v, a keepalive gets %v, want %v", ttl, got, want)
-		}
-	}
 }
 
 // A slow cluster costs each job few connections, and an election costs none. A slow response before
@@ -448,7 +439,6 @@ func TestFailingRequestDoesNotCancelOthers(t *testing.T) {
 }
 
 func TestOnlyTheFirstAttemptIsParked(t *testing.T) {
-	const ttl = 18 * time.Second // polls take 6 s
 	for name, test := range map[string]struct {
 		first       http.HandlerFunc
 		retriedOn   int
@@ -475,8 +465,8 @@ func TestOnlyTheFirstAttemptIsParked(t *testing.T) {
 				}
 				members[0].on("Acquire", handle)
 				members[test.retriedOn].on("Acquire", handle)
-				s := &Session{client: c, ctx: t.Context(), ttl: ttl}
-				_, err := s.sendPoll(within(t, time.Minute), new(pb.AcquireRequest), s.pollTimeout())
+				poll := &pb.AcquireRequest{PollTimeout: durationpb.New(6 * time.Second)}
+				_, err := c.Do(within(t, time.Minute), &pb.Request{Op: &pb.Request_Acquire{Acquire: poll}})
 				if took := time.Since(members[0].start); err != nil || took < test.least || took > test.most {
 					t.Errorf("got %v after %v", err, took)
 				}
@@ -501,7 +491,7 @@ func TestCallerWithShortTimeoutsLeavesSilentMembers(t *testing.T) {
 				req := &pb.ListEventsRequest{PollTimeout: durationpb.New(test.parked)}
 				var err error
 				for range 4 {
-					_, err = c.listEvents(within(t, test.limit), req)
+					_, err = c.Do(within(t, test.limit), &pb.Request{Op: &pb.Request_ListEvents{ListEvents: req}})
 				}
 				if moved := err == nil; moved != test.moves {
 					t.Errorf("got %v, want moved = %t", err, test.moves)
@@ -522,7 +512,7 @@ func TestCallerWithShortTimeoutsLeavesSilentMembers(t *testing.T) {
 func TestRepeatedRefusalsLeadToAnotherMember(t *testing.T) {
 	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
 		members[0].on("OpenSession", tooBusy)
-		_, err := c.newCall(t.Context(), openRequest, time.Second).run(t.Context())
+		_, err := c.NewCall(t.Context(), openRequest, time.Second).Run(t.Context())
 		if n := len(members[0].calls("OpenSession")); err != nil || n != 3 {
 			t.Errorf("got %v after %d refusals, want a session after 3", err, n)
 		}
@@ -534,7 +524,7 @@ func TestRefusalDoesNotCancelASlowAttempt(t *testing.T) {
 	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
 		members[0].on("OpenSession", answerAfter(3*time.Second))
 		members[1].on("OpenSession", tooBusy)
-		_, err := c.newCall(t.Context(), openRequest, time.Second).run(within(t, 4*time.Second))
+		_, err := c.NewCall(t.Context(), openRequest, time.Second).Run(within(t, 4*time.Second))
 		wantResult(t, err, nil)
 	})
 }

@@ -1,4 +1,4 @@
-package client
+package transport
 
 import (
 	"context"
@@ -17,11 +17,14 @@ import (
 )
 
 func getLock(ctx context.Context, c *Client) error {
-	_, err := c.GetLock(ctx, "L")
+	_, err := c.Do(ctx, &pb.Request{Op: &pb.Request_GetLock{GetLock: &pb.GetLockRequest{Lock: "L"}}})
 	return err
 }
 
-func write(ctx context.Context, c *Client) error { return c.Write(ctx, "L", "k", "v", 1) }
+func write(ctx context.Context, c *Client) error {
+	_, err := c.Do(ctx, writeRequest("v"))
+	return err
+}
 
 func wantResult(t *testing.T, err, want error) {
 	t.Helper()
@@ -89,7 +92,7 @@ func TestSlowMemberIsLeftForTheNext(t *testing.T) {
 func TestCloseLeavesNoConnection(t *testing.T) {
 	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
 		late := c.network.verified()
-		wantResult(t, c.Close(), nil)
+		c.Close()
 		synctest.Wait()
 		if n := members[0].conns.Load(); n != 0 {
 			t.Errorf("%d connections are left", n)
@@ -111,7 +114,7 @@ func TestRejectionOfEveryProbeReachesTheCaller(t *testing.T) {
 		time.Sleep(time.Minute) // so that these calls begin with a probe
 		ctx := within(t, time.Hour)
 		wantResult(t, write(ctx, c), ErrPermissionDenied)
-		wantResult(t, c.admin(ctx, transferLeader), ErrPermissionDenied)
+		wantResult(t, c.Admin(ctx, transferLeader), ErrPermissionDenied)
 		wantResult(t, ctx.Err(), nil)
 	})
 }
@@ -137,7 +140,7 @@ func TestKeepAliveIsRepeatedOnTheOnlyMemberLeft(t *testing.T) {
 				members[0].once("KeepAlive", first)
 				members[1].down.Store(true)
 				members[2].down.Store(true)
-				_, err := c.do(within(t, 2100*time.Millisecond), "extend session", "id", new(Session).keepAliveRequest())
+				_, err := c.Do(within(t, 2100*time.Millisecond), keepAliveRequest)
 				wantResult(t, err, nil)
 			})
 		})
@@ -151,9 +154,9 @@ func TestSlowKeepAliveKeepsItsOnlyConnection(t *testing.T) {
 			m.dark.Store(true)
 		}
 		members[0].once("KeepAlive", answerAfter(9*time.Second))
-		_, err := c.do(within(t, time.Minute), "extend session", "id", new(Session).keepAliveRequest())
+		_, err := c.Do(within(t, time.Minute), keepAliveRequest)
 		wantResult(t, err, nil)
-		_, err = c.do(within(t, time.Second), "extend session", "id", new(Session).keepAliveRequest())
+		_, err = c.Do(within(t, time.Second), keepAliveRequest)
 		wantResult(t, err, nil)
 	})
 }
@@ -164,25 +167,23 @@ func TestRetryOnASlowServiceGetsTimeToFinish(t *testing.T) {
 		members[2].on("OpenSession", answerAfter(never))
 		members[1].on("OpenSession", answerAfter(4*time.Second))
 		open := &pb.Request{Op: &pb.Request_OpenSession{OpenSession: new(pb.OpenSessionRequest)}}
-		_, err := c.newCall(t.Context(), open, minRetryAfter).run(within(t, time.Minute))
+		_, err := c.NewCall(t.Context(), open, MinRetryAfter).Run(within(t, time.Minute))
 		wantResult(t, err, nil)
 		members[1].wantCalls(t, "OpenSession", "[250ms]")
 	})
 }
 
 // A bubble's timers are never late, so this test moves the time at which they were due.
-func TestStallDuringAKeepAliveIsNamed(t *testing.T) {
+func TestStatusReportsAStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &Session{client: newClient(nil), ttl: 15 * time.Second}
-		call := s.client.newCall(t.Context(), s.keepAliveRequest(), time.Second)
+		call := New(nil).NewCall(t.Context(), keepAliveRequest, time.Second)
 		defer call.cancel()
-		s.keepAlive = keepAliveState{succeeded: time.Now().Add(-time.Minute), call: call}
 		call.schedule(time.Hour)
 		call.timer.Stop()
 		call.due = call.due.Add(-time.Hour - 50*time.Second)
 		for _, when := range []string{"before its timer fires", "in the retry", "in the next retry"} {
-			if gap := s.describeGap(); !strings.HasSuffix(gap, "stalled for at least 50s") {
-				t.Errorf("%s: got %q", when, gap)
+			if late, _ := call.Status(); late != 50*time.Second {
+				t.Errorf("%s: got %v", when, late)
 			}
 			call.begin()
 			time.Sleep(time.Second)
@@ -267,28 +268,13 @@ func TestResentAttemptCausesNoFailover(t *testing.T) {
 			c := f.connect(t)
 			f.members[0].on("GetLock", answerAfter(time.Minute))
 			req := &pb.Request{Op: &pb.Request_GetLock{GetLock: new(pb.GetLockRequest)}}
-			call := c.newCall(t.Context(), req, 15*time.Second)
-			time.AfterFunc(time.Second, call.retryNow)
-			_, _ = call.run(within(t, 10*time.Second))
+			call := c.NewCall(t.Context(), req, 15*time.Second)
+			time.AfterFunc(time.Second, call.RetryNow)
+			_, _ = call.Run(within(t, 10*time.Second))
 			f.members[0].wantCalls(t, "GetLock", "[0s 1s]")
 			f.members[1].wantCalls(t, dials, "[]")
 		})
 	}
-}
-
-func TestDialedSessionsSpreadTheirKeepAlives(t *testing.T) {
-	s := &Session{client: &Client{network: new(network)}, ttl: 15 * time.Second}
-	synctest.Test(t, func(t *testing.T) {
-		earliest, latest := time.Hour, time.Duration(0)
-		for range 1000 {
-			delay := s.untilKeepAlive(time.Now())
-			earliest = min(earliest, delay)
-			latest = max(latest, delay)
-		}
-		if earliest < 4500*time.Millisecond || latest > 5*time.Second || latest-earliest < 400*time.Millisecond {
-			t.Errorf("the delays range from %v to %v, want 4.5s to 5s", earliest, latest)
-		}
-	})
 }
 
 func TestProbeNeedsNoPermission(t *testing.T) {
@@ -342,8 +328,7 @@ func TestDialedKeepAliveOutlastsAnOutageOfAQuarterOfTheTTL(t *testing.T) {
 						m.on("KeepAlive", nil)
 					})
 				}
-				s := &Session{client: c, ctx: t.Context(), ttl: ttl}
-				_, err := s.newKeepAliveCall().run(within(t, ttl/3))
+				_, err := keepAlive(within(t, ttl/3), c)
 				wantResult(t, err, nil)
 			})
 		})

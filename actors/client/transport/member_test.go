@@ -1,4 +1,4 @@
-package client
+package transport
 
 import (
 	"context"
@@ -18,6 +18,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/leasekeeper/lkactor/actors/internal/resolve"
+	"github.com/leasekeeper/lkactor/actors/internal/timing"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -180,7 +181,7 @@ const never = 24 * time.Hour
 func answerAfter(d time.Duration) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body) // only then does the server notice that the client has left
-		if sleep(r.Context(), d) {
+		if timing.Sleep(r.Context(), d) {
 			w.Header().Set("Content-Type", "application/proto")
 		}
 	}
@@ -222,9 +223,10 @@ func answerReason(reason pb.Reason) http.HandlerFunc {
 // A fakeCluster gives its members their addresses in the order in which they are first dialed. So
 // although a client shuffles the endpoints, it uses the members in order.
 type fakeCluster struct {
-	members  []*fakeMember
-	cfg      Config
-	resolver resolve.Dialer
+	members   []*fakeMember
+	cfg       Config
+	resolver  resolve.Dialer
+	anyMember bool
 
 	mu        sync.Mutex
 	addresses []string // of the members that have been dialed
@@ -252,7 +254,7 @@ func (f *fakeCluster) member(address string) *fakeMember {
 }
 
 func (f *fakeCluster) dial(ctx context.Context) (*Client, error) {
-	return dial(ctx, f.cfg, &f.resolver)
+	return Dialer{AnyMember: f.anyMember, Resolver: &f.resolver}.Dial(ctx, f.cfg)
 }
 
 // connect returns a client that is closed when the test ends.
@@ -262,7 +264,7 @@ func (f *fakeCluster) connect(t *testing.T) *Client {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = c.Close() })
+	t.Cleanup(c.Close)
 	for _, r := range c.network.routes {
 		f.member(r.endpoint)
 	}

@@ -1,9 +1,11 @@
-package client
+package transport
 
 import (
 	"context"
 	"slices"
 	"time"
+
+	"github.com/leasekeeper/lkactor/actors/internal/timing"
 )
 
 // A race chooses the routes for the attempts of one call. The call's mutex guards it.
@@ -175,7 +177,7 @@ func (c *Client) verifiedConn(ctx context.Context) (*conn, error) {
 	case n.verifying <- struct{}{}:
 		defer func() { <-n.verifying }()
 	case <-ctx.Done():
-		return nil, contextError(ctx)
+		return nil, timing.ContextError(ctx)
 	}
 	for {
 		if conn := n.verified(); conn != nil {
@@ -183,9 +185,9 @@ func (c *Client) verifiedConn(ctx context.Context) (*conn, error) {
 		}
 		// The probe waits longer than a healthy member needs. A fleet that starts at once would
 		// otherwise slow the service down further with twice as many connections.
-		probe := c.newCall(c.ctx, probeRequest, maxRetryAfter)
+		probe := c.NewCall(c.ctx, probeRequest, MaxRetryAfter)
 		probe.rejectionGrace = 0
-		_, err := probe.run(ctx)
+		_, err := probe.Run(ctx)
 		// Any other rejection shows that the member works, for example that of a missing permission.
 		if err != nil && (probe.err == nil || needsFailover(probe.err)) {
 			return nil, err

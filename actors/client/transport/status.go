@@ -1,4 +1,4 @@
-package client
+package transport
 
 import (
 	"context"
@@ -12,16 +12,20 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/leasekeeper/lkactor/actors/internal/resolve"
+	"github.com/leasekeeper/lkactor/actors/internal/timing"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
 
-// statusGrace is how long clusterStatus waits for the other endpoints once one has responded. It
+// statusGrace is how long ClusterStatus waits for the other endpoints once one has responded. It
 // outlasts an election.
 const statusGrace = 3 * time.Second
 
-// clusterStatus implements unsupported.ClusterStatus.
-func clusterStatus(ctx context.Context, cfg Config) (view *pb.ClusterStatus, unresolved []error, err error) {
+// ClusterStatus returns one member's view of the cluster, preferring a member that knows a leader.
+// Unlike [Dialer.Dial], it succeeds without a quorum. It retries until a member responds or ctx is
+// done. It returns an error if the endpoints that respond belong to different clusters. unresolved
+// has an error for each endpoint that the DNS kept from responding.
+func ClusterStatus(ctx context.Context, cfg Config) (view *pb.ClusterStatus, unresolved []error, err error) {
 	if err := cfg.validate(); err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", ErrInvalidArgument, err)
 	}
@@ -78,7 +82,7 @@ func (s *survey) keepAsking(ctx context.Context, endpoint string) {
 		}
 		cancel()
 		c.close()
-		if resp.GetCluster().GetLeader() != "" || !sleep(ctx, backoff(n)) {
+		if resp.GetCluster().GetLeader() != "" || !timing.Sleep(ctx, backoff(n)) {
 			return
 		}
 	}
@@ -126,7 +130,7 @@ func (s *survey) result(ctx context.Context) (*pb.ClusterStatus, error) {
 		return nil, s.rejection
 	}
 	if s.best == nil {
-		return nil, fmt.Errorf("%w (%s)", contextError(ctx), describeEndpoints(s.cfg, s.failures, &s.resolver))
+		return nil, fmt.Errorf("%w (%s)", timing.ContextError(ctx), describeEndpoints(s.cfg, s.failures, &s.resolver))
 	}
 
 	distinct := make(map[string]bool)

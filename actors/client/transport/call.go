@@ -1,24 +1,27 @@
-package client
+package transport
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"sync"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/leasekeeper/lkactor/actors/internal/timing"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
+// The usual range of the time after which an attempt without a response is retried.
 const (
-	// An attempt without a response is retried after TTL/8, clamped to this range.
-	minRetryAfter = 250 * time.Millisecond
-	maxRetryAfter = 2 * time.Second
+	MinRetryAfter = 250 * time.Millisecond
+	MaxRetryAfter = 2 * time.Second
+)
+
+const (
 	// A failed attempt is retried after a backoff that doubles within this range.
 	minBackoff = 5 * time.Millisecond
 	maxBackoff = 250 * time.Millisecond
@@ -31,7 +34,7 @@ const (
 	// attemptTimeout limits an attempt on a route, and a dial. It is generous, because a busy member
 	// accepts connections in order, so a new one would only be served later.
 	attemptTimeout = 20 * time.Second
-	// A retry over a Transport is abandoned after maxOverlap retry intervals, which limits how many
+	// A retry over a RoundTripper is abandoned after maxOverlap retry intervals, which limits how many
 	// are in flight.
 	maxOverlap = 8
 	// writeTimeout is how long a member may be silent during a request that cannot be repeated.
@@ -41,33 +44,35 @@ const (
 	rejectionGrace = 15 * time.Second
 )
 
-// A reply is a response together with the send time of the attempt that it answers.
-type reply struct {
+// A Reply is a response together with the send time of the attempt that it answers.
+type Reply struct {
 	*pb.Response
-	sent time.Time
+	Sent time.Time
 }
 
-// A call retries one request until it gets a response (step 1).
+// A Call retries one request until it gets a response (step 1).
 //
 // A slow attempt is left running when the next one starts, because the service may only be slow,
 // and the first response wins. The first attempt runs on the caller's goroutine and retries run on
 // the timer's, so the common case starts no goroutine:
 //
-//	caller:  attempt 1 ------------------------------------------x canceled, run returns
+//	caller:  attempt 1 ------------------------------------------x canceled, Run returns
 //	timer:   |-- retryAfter --| attempt 2 --x fails              |
 //	timer:                                  |- backoff -| attempt 3 --> response
 //
 // Only the first attempt may be parked. A retry must be answered at once, or a healthy service
 // would look silent again.
-type call struct {
+type Call struct {
+	// Parked is how long the service may park the request. It may be set before Run.
+	Parked time.Duration
+
 	client *Client
 	req    *pb.Request
 	ctx    context.Context // canceling it ends the call and all its attempts
 	cancel context.CancelFunc
 
-	// These may be changed before run.
+	// These may be changed before Run.
 	retryAfter     time.Duration
-	parked         time.Duration // how long the service may park req
 	rejectionGrace time.Duration
 
 	mu       sync.Mutex
@@ -80,14 +85,14 @@ type call struct {
 	race     *race     // nil unless the client is dialed and req is idempotent
 	rejected time.Time // when the endpoints first rejected the client, or zero
 	lastErr  error     // why an earlier attempt failed
-	reply    reply
+	reply    Reply
 	err      error
 }
 
-// newCall returns a call that the caller must run. owner is the context of its session or client.
-// Canceling owner aborts the call with the same cause.
-func (c *Client) newCall(owner context.Context, req *pb.Request, retryAfter time.Duration) *call {
-	call := &call{client: c, req: req, retryAfter: retryAfter, rejectionGrace: rejectionGrace}
+// NewCall returns a call that the caller must run. It retries an attempt that has had no response
+// for retryAfter. Canceling owner aborts the call with the same cause.
+func (c *Client) NewCall(owner context.Context, req *pb.Request, retryAfter time.Duration) *Call {
+	call := &Call{client: c, req: req, retryAfter: retryAfter, rejectionGrace: rejectionGrace}
 	call.ctx, call.cancel = context.WithCancel(owner)
 	if !idempotent(req) {
 		call.retryAfter = writeTimeout
@@ -97,8 +102,31 @@ func (c *Client) newCall(owner context.Context, req *pb.Request, retryAfter time
 	return call
 }
 
-// run returns the first response, or an error if the request was rejected or ctx is done.
-func (c *call) run(ctx context.Context) (reply, error) {
+// FailOverWithin plans the attempts so that the call can get past a failed member within d. It must
+// be called before Run.
+//
+// The call waits on the current route for d, less the time that two further routes need (see race).
+// With a shorter wait, a fleet would dial the other members in vain during each election. A
+// [RoundTripper] may lose requests, so a call over one keeps its retry interval.
+func (c *Call) FailOverWithin(d time.Duration) {
+	if c.race == nil {
+		return
+	}
+	c.race.abandoned = 0 // there is time for the routes in their best order
+	c.retryAfter = max(c.retryAfter, d-2*c.race.step)
+	// The two routes share what is left, because a busy start can inflate the latency.
+	c.race.step = max(retransmitTimeout, (d-c.retryAfter)/2)
+}
+
+// RetryAfter returns how long the first attempt runs alone, unless it is parked.
+func (c *Call) RetryAfter() time.Duration { return c.retryAfter }
+
+// Err returns the error with which the attempts have ended the call, such as a rejection. Unlike the
+// error of Run, it is nil for a call that was canceled. It must be called after Run has returned.
+func (c *Call) Err() error { return c.err }
+
+// Run returns the first response, or an error if the request was rejected or ctx is done.
+func (c *Call) Run(ctx context.Context) (Reply, error) {
 	defer c.cancel()
 	if ctx.Err() != nil {
 		c.cancel()
@@ -118,18 +146,18 @@ func (c *call) run(ctx context.Context) (reply, error) {
 	if c.reply.Response != nil || c.err != nil {
 		return c.reply, c.err
 	}
-	if c.race != nil && c.parked == 0 {
+	if c.race != nil && c.Parked == 0 {
 		c.client.network.reportAbandoned(began, c.race.abandoned)
 	}
-	return reply{}, c.canceledError(ctx)
+	return Reply{}, c.canceledError(ctx)
 }
 
 // canceledError returns the error of a call that was canceled, by ctx or by its owner, before it
 // had a result. The caller must hold mu.
-func (c *call) canceledError(ctx context.Context) error {
+func (c *Call) canceledError(ctx context.Context) error {
 	err := context.Cause(c.ctx)
 	if ctx.Err() != nil {
-		err = contextError(ctx)
+		err = timing.ContextError(ctx)
 	}
 	if c.waiting && !idempotent(c.req) {
 		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
@@ -137,15 +165,15 @@ func (c *call) canceledError(ctx context.Context) error {
 	if c.isRejected(c.lastErr) || isRefusal(c.lastErr) {
 		return fmt.Errorf("%w (last attempt: %w)", err, rpcError(c.lastErr))
 	}
-	if failure := c.client.describeFailure(c.lastErr); failure != "" && c.attempts > 0 {
+	if failure := c.client.DescribeFailure(c.lastErr); failure != "" && c.attempts > 0 {
 		return fmt.Errorf("%w (last attempt: %s)", err, failure)
 	}
 	return err
 }
 
-// describeFailure says why a call has no response yet, given the error of its last attempt. The
+// DescribeFailure says why a call has no response yet, given the error of its last attempt. The
 // result is empty if nothing is known.
-func (c *Client) describeFailure(lastErr error) string {
+func (c *Client) DescribeFailure(lastErr error) string {
 	if c.network != nil {
 		if outage := c.network.outage(); outage != "" {
 			return outage
@@ -157,24 +185,16 @@ func (c *Client) describeFailure(lastErr error) string {
 	return ""
 }
 
-// status returns how late the call's timer has been at most, and why its last attempt failed.
-func (c *call) status() (late time.Duration, err error) {
+// Status returns how late the call's timer has been at most, and why its last attempt failed.
+func (c *Call) Status() (late time.Duration, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return max(c.late, overdue(c.due)), c.lastErr
+	return max(c.late, timing.Overdue(c.due)), c.lastErr
 }
 
-// overdue returns how long ago a timer should have fired, or 0 if due is zero or in the future.
-func overdue(due time.Time) time.Duration {
-	if due.IsZero() {
-		return 0
-	}
-	return max(0, time.Since(due))
-}
-
-// retryNow starts another attempt immediately. Unlike a retry after a timeout, it stays with the
+// RetryNow starts another attempt immediately. Unlike a retry after a timeout, it stays with the
 // same member.
-func (c *call) retryNow() {
+func (c *Call) RetryNow() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.waiting || c.ctx.Err() != nil {
@@ -189,7 +209,7 @@ func (c *call) retryNow() {
 
 // attempt sends the request once. It either ends the call or leaves the timer running for the next
 // attempt.
-func (c *call) attempt() {
+func (c *Call) attempt() {
 	n := c.begin()
 	if n == 0 {
 		return
@@ -219,13 +239,13 @@ func (c *call) attempt() {
 }
 
 // retryLater schedules the next attempt after attempt n has failed. The caller must hold mu.
-func (c *call) retryLater(n int, err error) {
+func (c *Call) retryLater(n int, err error) {
 	pause := min(backoff(n), c.retryAfter)
 	stay := isOverload(err) // a limit of this user, which another member has too
 	if least := min(retryAfterOf(err), maxOverloadPause); least > 0 {
 		// A refusal costs an overloaded service about as much as a keepalive, so the pause doubles.
 		c.refusals++
-		pause = jitter(least << min(c.refusals, maxDoublings))
+		pause = timing.Jitter(least << min(c.refusals, maxDoublings))
 		stay = c.refusals%refusalsPerMember != 0
 	}
 	if c.race != nil {
@@ -235,13 +255,13 @@ func (c *call) retryLater(n int, err error) {
 }
 
 // begin returns the number of a new attempt, or 0 if the call is over.
-func (c *call) begin() int {
+func (c *Call) begin() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.ctx.Err() != nil {
 		return 0
 	}
-	c.late = max(c.late, overdue(c.due))
+	c.late = max(c.late, timing.Overdue(c.due))
 	c.due = time.Time{}
 	if c.waiting && !idempotent(c.req) {
 		c.err = fmt.Errorf("%w: no response within %v", ErrOutcomeUnknown, writeTimeout)
@@ -254,8 +274,8 @@ func (c *call) begin() int {
 }
 
 // send makes attempt n and schedules the next.
-func (c *call) send(n int) (reply, error) {
-	req, parked := c.req, c.parked
+func (c *Call) send(n int) (Reply, error) {
+	req, parked := c.req, c.Parked
 	if n > 1 {
 		req, parked = withoutParking(req), 0
 	}
@@ -273,12 +293,12 @@ func (c *call) send(n int) (reply, error) {
 		defer cancel()
 	}
 	if err := c.startWaiting(c.retryAfter + parked); err != nil {
-		return reply{}, err
+		return Reply{}, err
 	}
-	return sendOnce(ctx, c.client.transport, req)
+	return sendOnce(ctx, c.client.direct, req)
 }
 
-func (c *call) sendOnNextRoute(req *pb.Request, parked time.Duration) (r reply, err error) {
+func (c *Call) sendOnNextRoute(req *pb.Request, parked time.Duration) (r Reply, err error) {
 	c.mu.Lock()
 	route, wait := c.race.next(c.retryAfter + parked)
 	c.mu.Unlock()
@@ -295,24 +315,24 @@ func (c *call) sendOnNextRoute(req *pb.Request, parked time.Duration) (r reply, 
 	return r, err
 }
 
-func (c *call) sendOnVerifiedConn() (reply, error) {
+func (c *Call) sendOnVerifiedConn() (Reply, error) {
 	conn, err := c.client.verifiedConn(c.ctx)
 	if err == nil {
 		err = c.startWaiting(c.retryAfter)
 	}
 	if err != nil {
-		return reply{}, err
+		return Reply{}, err
 	}
 	r, err := sendOnce(c.ctx, conn, c.req)
 	if c.ctx.Err() == nil {
-		c.client.network.report(conn, r.sent, err)
+		c.client.network.report(conn, r.Sent, err)
 	}
 	return r, err
 }
 
 // startWaiting notes that an attempt is about to be sent, and schedules the next one after d. It
 // fails if the call is over.
-func (c *call) startWaiting(d time.Duration) error {
+func (c *Call) startWaiting(d time.Duration) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err := c.ctx.Err(); err != nil {
@@ -324,16 +344,16 @@ func (c *call) startWaiting(d time.Duration) error {
 }
 
 // sendOnce makes one attempt, and returns a rejection as an error.
-func sendOnce(ctx context.Context, t Transport, req *pb.Request) (reply, error) {
+func sendOnce(ctx context.Context, t RoundTripper, req *pb.Request) (Reply, error) {
 	if err := ctx.Err(); err != nil {
-		return reply{}, notSentError{err}
+		return Reply{}, notSentError{err}
 	}
 	sent := time.Now()
 	resp, err := t.RoundTrip(ctx, req)
 	if rejection := resp.GetError(); rejection != nil {
 		err = rejection
 	}
-	return reply{resp, sent}, err
+	return Reply{resp, sent}, err
 }
 
 // withoutParking returns a request like req that a healthy service answers at once.
@@ -350,7 +370,7 @@ func withoutParking(req *pb.Request) *pb.Request {
 }
 
 // schedule starts the next attempt after d. The caller must hold mu.
-func (c *call) schedule(d time.Duration) {
+func (c *Call) schedule(d time.Duration) {
 	c.due = time.Now().Add(d)
 	if c.timer == nil {
 		c.timer = time.AfterFunc(d, c.attempt)
@@ -361,7 +381,7 @@ func (c *call) schedule(d time.Duration) {
 
 // finalError returns the error with which a failed attempt ends the call, or nil to retry. The
 // caller must hold mu.
-func (c *call) finalError(err error, latest bool) error {
+func (c *Call) finalError(err error, latest bool) error {
 	if hadNoEffect(err) || isOverload(err) {
 		return nil
 	}
@@ -396,7 +416,7 @@ func (c *call) finalError(err error, latest bool) error {
 
 // isRejected reports whether err rejects the client, and is not just the opinion of a few endpoints.
 // The caller must hold mu.
-func (c *call) isRejected(err error) bool {
+func (c *Call) isRejected(err error) bool {
 	return isClientRejected(err) && (c.race == nil || mostReject(c.client.network.endpoints, c.race.failures))
 }
 
@@ -411,21 +431,5 @@ func backoff(n int) time.Duration {
 	for ; n > 1 && d < maxBackoff; n-- {
 		d = min(2*d, maxBackoff)
 	}
-	return jitter(d)
-}
-
-// jitter returns a random duration between d/2 and d.
-func jitter(d time.Duration) time.Duration { return d/2 + rand.N(d/2) }
-
-// sleep reports whether d elapsed before ctx was done.
-func sleep(ctx context.Context, d time.Duration) bool {
-	if d <= 0 { // a timer that is already due can crash the race detector under synctest
-		return ctx.Err() == nil
-	}
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return timing.Jitter(d)
 }

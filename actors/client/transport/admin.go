@@ -1,4 +1,4 @@
-package client
+package transport
 
 import (
 	"context"
@@ -8,19 +8,24 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/leasekeeper/lkactor/actors/internal/timing"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
 
-// admin implements unsupported.Admin.
-func (c *Client) admin(ctx context.Context, fn func(context.Context, pbconnect.AdminServiceClient) error) error {
+// Admin calls fn with the AdminService of a member that reaches the leader. It requires a dialed
+// client. fn should make one RPC, such as a cluster action or a backup, and return its error.
+//
+// Admin calls fn again only if that RPC certainly had no effect. It returns [ErrOutcomeUnknown] if
+// the member fails or stops responding during the call.
+func (c *Client) Admin(ctx context.Context, fn func(context.Context, pbconnect.AdminServiceClient) error) error {
 	return c.callMember(ctx, func(ctx context.Context, member *conn) error {
 		return fn(ctx, pbconnect.NewAdminServiceClient(member, member.url, clientOptions()))
 	})
 }
 
-// maxTTL implements unsupported.MaxTTL.
-func (c *Client) maxTTL(ctx context.Context) (time.Duration, error) {
+// GetUser describes the authenticated user. It requires a dialed client.
+func (c *Client) GetUser(ctx context.Context) (*pb.GetUserResponse, error) {
 	var user *pb.GetUserResponse
 	getUser := func(ctx context.Context, member *conn) (err error) {
 		user, err = invoke[pb.GetUserResponse](ctx, member, pbconnect.LockServiceGetUserProcedure, &pb.GetUserRequest{})
@@ -29,11 +34,11 @@ func (c *Client) maxTTL(ctx context.Context) (time.Duration, error) {
 	for attempt := 1; ; attempt++ {
 		err := c.callMember(ctx, getUser)
 		if err == nil {
-			return user.MaxTtl.AsDuration(), nil
+			return user, nil
 		}
 		retry := errors.Is(err, ErrOutcomeUnknown) || isOverload(err)
-		if !retry || !sleep(ctx, backoff(attempt)) {
-			return 0, fmt.Errorf("get the user's quota: %w", err)
+		if !retry || !timing.Sleep(ctx, backoff(attempt)) {
+			return nil, err
 		}
 	}
 }
@@ -44,7 +49,7 @@ func (c *Client) callMember(ctx context.Context, fn func(context.Context, *conn)
 	if c.network == nil {
 		return fmt.Errorf("%w: this call requires a client from Dial", ErrInvalidArgument)
 	}
-	ctx, stop := withCancelOf(ctx, c.ctx)
+	ctx, stop := timing.WithCancelOf(ctx, c.ctx)
 	defer stop()
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -67,14 +72,14 @@ func (c *Client) callMember(ctx context.Context, fn func(context.Context, *conn)
 		}
 
 		c.network.report(conn, sent, err)
-		if reasonOf(err) == pb.Reason_REASON_OUTCOME_UNKNOWN || isClientRejected(err) {
+		if ReasonOf(err) == pb.Reason_REASON_OUTCOME_UNKNOWN || isClientRejected(err) {
 			return err
 		}
 		if !hadNoEffect(err) {
 			return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
 		}
-		if !sleep(ctx, backoff(attempt)) {
-			return fmt.Errorf("%w (last attempt: %v)", contextError(ctx), err)
+		if !timing.Sleep(ctx, backoff(attempt)) {
+			return fmt.Errorf("%w (last attempt: %v)", timing.ContextError(ctx), err)
 		}
 	}
 }
@@ -87,7 +92,7 @@ func (c *conn) admin(ctx context.Context, fn func(context.Context, *conn) error)
 	defer cancel(nil)
 	silent := connect.NewError(connect.CodeUnavailable, fmt.Errorf("%s stopped responding", c.url))
 	go func() {
-		for sleep(ctx, maxSilence) {
+		for timing.Sleep(ctx, maxSilence) {
 			watchdog := time.AfterFunc(writeTimeout, func() { cancel(silent) })
 			_, _ = c.RoundTrip(ctx, probeRequest) // any result shows that the member is not frozen
 			watchdog.Stop()

@@ -1,4 +1,4 @@
-package client
+package transport
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/internal/resolve"
+	"github.com/leasekeeper/lkactor/actors/internal/timing"
 )
 
 // A laggingConn calls lag before it returns what it has read.
@@ -46,14 +47,14 @@ func dialHTTP2(t *testing.T) (c *Client, stall func(time.Duration)) {
 		if dialed.Swap(true) {
 			return conn, err
 		}
-		return laggingConn{conn, func() { sleep(t.Context(), time.Until(*resume.Load())) }}, err
+		return laggingConn{conn, func() { timing.Sleep(t.Context(), time.Until(*resume.Load())) }}, err
 	}}
 	cfg := Config{Endpoints: []string{"127.0.0.1:1"}, TLS: &tls.Config{InsecureSkipVerify: true}}
-	c, err := dial(t.Context(), cfg, resolver)
+	c, err := Dialer{Resolver: resolver}.Dial(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = c.Close() })
+	t.Cleanup(c.Close)
 	return c, stall
 }
 
@@ -61,7 +62,7 @@ func TestPingReplacesASilentConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, stall := dialHTTP2(t)
 		stall(never)
-		for start := time.Now(); getLock(within(t, minRetryAfter-ms), c) != nil; time.Sleep(time.Second) {
+		for start := time.Now(); getLock(within(t, MinRetryAfter-ms), c) != nil; time.Sleep(time.Second) {
 			if time.Since(start) > pingAfter+attemptTimeout {
 				t.Fatal("calls with a short timeout still use the silent connection")
 			}
@@ -85,14 +86,14 @@ func TestOnlyTLSTrustsTheAddressOfADeletedName(t *testing.T) {
 	defer plain.Close()
 	defer secure.Close()
 	for server, config := range map[*httptest.Server]*tls.Config{plain: nil, secure: {InsecureSkipVerify: true}} {
-		c, err := Dial(t.Context(), Config{Endpoints: []string{server.Listener.Addr().String()}, TLS: config})
+		c, err := Dialer{}.Dial(t.Context(), Config{Endpoints: []string{server.Listener.Addr().String()}, TLS: config})
 		if err != nil {
 			t.Fatal(err)
 		}
 		if got := c.network.resolver.Verified; got != (server == secure) {
 			t.Errorf("%s: Verified is %t", server.URL, got)
 		}
-		wantResult(t, c.Close(), nil)
+		c.Close()
 	}
 }
 

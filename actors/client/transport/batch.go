@@ -1,4 +1,4 @@
-package client
+package transport
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 	"connectrpc.com/connect"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/leasekeeper/lkactor/actors/internal/timing"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
@@ -162,14 +163,14 @@ func (b *batcher) collect() (items []*batchItem, weight int64) {
 }
 
 // send runs one Batch RPC and completes every item. It calls answered after each response message
-// and before it returns. It also calls answered once maxRetryAfter has elapsed, so that a stuck
+// and before it returns. It also calls answered once MaxRetryAfter has elapsed, so that a stuck
 // batch cannot block the retries of its own requests.
 func (b *batcher) send(items []*batchItem, answered func()) {
 	defer answered()
 	defer b.conn.finishCall()
 	ctx, cancel := context.WithCancel(b.ctx)
 	defer cancel()
-	stuck := time.AfterFunc(maxRetryAfter, func() {
+	stuck := time.AfterFunc(MaxRetryAfter, func() {
 		answered()
 		cancelWhenAbandoned(ctx, items, cancel)
 	})
@@ -230,6 +231,6 @@ func cancelWhenAbandoned(ctx context.Context, items []*batchItem, cancel context
 		case <-item.ctx.Done():
 		}
 	}
-	sleep(ctx, abandonGrace)
+	timing.Sleep(ctx, abandonGrace)
 	cancel()
 }

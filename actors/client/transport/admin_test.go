@@ -1,4 +1,4 @@
-package client
+package transport
 
 import (
 	"context"
@@ -14,6 +14,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/leasekeeper/lkactor/actors/internal/timing"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
@@ -42,13 +43,13 @@ func TestAdminRepeatsOnlyAnRPCWithoutEffect(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
 				members[0].once("TransferLeader", test.first)
-				err := c.admin(t.Context(), transferLeader)
+				err := c.Admin(t.Context(), transferLeader)
 				wantResult(t, err, test.admin)
 				if test.admin != ErrOutcomeUnknown && errors.Is(err, ErrOutcomeUnknown) {
 					t.Errorf("got %v although the outcome is known", err)
 				}
 				members[0].once("GetUser", test.first)
-				_, err = c.maxTTL(t.Context())
+				_, err = c.GetUser(t.Context())
 				wantResult(t, err, test.quota)
 			})
 		})
@@ -60,13 +61,13 @@ func TestAdminAvoidsBrokenMembers(t *testing.T) {
 		leaderless := answerReason(pb.Reason_REASON_NOT_LOGGED)
 		members[0].on(probeRPC, leaderless)
 		members[0].on("TransferLeader", leaderless)
-		wantResult(t, c.admin(t.Context(), transferLeader), nil)
+		wantResult(t, c.Admin(t.Context(), transferLeader), nil)
 		members[0].wantCalls(t, "TransferLeader", "[0s]")
 
 		time.Sleep(time.Minute)
 		members[1].on(probeRPC, answerAfter(never))
 		members[1].on("TransferLeader", answerAfter(never))
-		wantResult(t, c.admin(t.Context(), transferLeader), nil)
+		wantResult(t, c.Admin(t.Context(), transferLeader), nil)
 	})
 }
 
@@ -74,8 +75,8 @@ func TestAdminRetriesWithPausesUntilItsContextIsDone(t *testing.T) {
 	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
 		members[0].on("TransferLeader", answerReason(pb.Reason_REASON_NOT_LOGGED))
 		members[0].on("GetUser", answerStatus(http.StatusBadGateway))
-		wantResult(t, c.admin(within(t, time.Second), transferLeader), context.DeadlineExceeded)
-		_, err := c.maxTTL(within(t, time.Second))
+		wantResult(t, c.Admin(within(t, time.Second), transferLeader), context.DeadlineExceeded)
+		_, err := c.GetUser(within(t, time.Second))
 		calls := len(members[0].calls("TransferLeader")) + len(members[0].calls("GetUser"))
 		if err == nil || calls > 30 {
 			t.Errorf("got %v after %d calls", err, calls)
@@ -87,7 +88,7 @@ func TestAdminNoticesAMemberThatFreezes(t *testing.T) {
 	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
 		members[0].on("TransferLeader", answerAfter(never))
 		time.AfterFunc(time.Minute+time.Second/2, func() { members[0].on(probeRPC, answerAfter(never)) })
-		err := c.admin(within(t, time.Hour), transferLeader)
+		err := c.Admin(within(t, time.Hour), transferLeader)
 		wantResult(t, err, ErrOutcomeUnknown)
 		took := time.Since(members[0].start)
 		if took != 71*time.Second || !strings.Contains(fmt.Sprint(err), "stopped responding") {
@@ -97,20 +98,20 @@ func TestAdminNoticesAMemberThatFreezes(t *testing.T) {
 }
 
 func TestAdminReturnsOtherErrorsAndEndsWithItsClient(t *testing.T) {
-	wantResult(t, newClient(nil).admin(t.Context(), transferLeader), ErrInvalidArgument)
+	wantResult(t, New(nil).Admin(t.Context(), transferLeader), ErrInvalidArgument)
 	withMembers(t, func(t *testing.T, c *Client, _ []*fakeMember) {
-		err := c.admin(t.Context(), func(context.Context, pbconnect.AdminServiceClient) error { return io.EOF })
+		err := c.Admin(t.Context(), func(context.Context, pbconnect.AdminServiceClient) error { return io.EOF })
 		if err != io.EOF {
 			t.Errorf("got %v, want the function's own error", err)
 		}
 
-		time.AfterFunc(time.Minute, func() { _ = c.Close() })
-		err = c.admin(within(t, time.Hour), func(ctx context.Context, _ pbconnect.AdminServiceClient) error {
+		time.AfterFunc(time.Minute, c.Close)
+		err = c.Admin(within(t, time.Hour), func(ctx context.Context, _ pbconnect.AdminServiceClient) error {
 			<-ctx.Done()
 			return context.Cause(ctx)
 		})
 		wantResult(t, err, ErrClosed)
-		wantResult(t, c.admin(t.Context(), nil), ErrClosed)
+		wantResult(t, c.Admin(t.Context(), nil), ErrClosed)
 	})
 }
 
@@ -135,7 +136,7 @@ func TestClusterStatus(t *testing.T) {
 	}
 	var asked atomic.Bool
 	slow := func(w http.ResponseWriter, r *http.Request) { // as when it waits for a frozen member
-		if !asked.Swap(true) && sleep(r.Context(), 2500*time.Millisecond) {
+		if !asked.Swap(true) && timing.Sleep(r.Context(), 2500*time.Millisecond) {
 			view("x", "a")(w, r)
 		}
 	}
@@ -175,7 +176,7 @@ func TestClusterStatus(t *testing.T) {
 				cfg.Endpoints = append(cfg.Endpoints, member.Listener.Addr().String())
 			}
 			ctx := within(t, attemptTimeout)
-			status, _, err := clusterStatus(ctx, cfg)
+			status, _, err := ClusterStatus(ctx, cfg)
 			got := fmt.Sprintf("leader %q of %s, error %v, denied %t",
 				status.GetLeader(), status.GetClusterId(), err, errors.Is(err, ErrPermissionDenied))
 			if !strings.Contains(got, test.want) || ctx.Err() != nil {

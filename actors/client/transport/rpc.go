@@ -1,4 +1,4 @@
-package client
+package transport
 
 import (
 	"context"
@@ -129,7 +129,7 @@ func needsFailover(err error) bool {
 		return false
 	}
 	// The reason is unspecified if the error is not a rejection, such as a lost connection.
-	switch reasonOf(err) {
+	switch ReasonOf(err) {
 	case pb.Reason_REASON_UNSPECIFIED, pb.Reason_REASON_NOT_LOGGED, pb.Reason_REASON_OUTCOME_UNKNOWN,
 		pb.Reason_REASON_STOPPED, pb.Reason_REASON_UNAUTHENTICATED:
 		return true
@@ -139,14 +139,14 @@ func needsFailover(err error) bool {
 
 // isLeaderless reports whether err comes from a member that could not reach a leader.
 func isLeaderless(err error) bool {
-	reason := reasonOf(err)
+	reason := ReasonOf(err)
 	return needsFailover(err) && (reason == pb.Reason_REASON_NOT_LOGGED || reason == pb.Reason_REASON_OUTCOME_UNKNOWN)
 }
 
 // hadNoEffect reports whether err proves that the service has not acted on a request (A3).
 func hadNoEffect(err error) bool {
 	_, notSent := errors.AsType[notSentError](err)
-	return notSent || reasonOf(err) == pb.Reason_REASON_NOT_LOGGED
+	return notSent || ReasonOf(err) == pb.Reason_REASON_NOT_LOGGED
 }
 
 // isRefusal reports whether a working service has turned a request away because it is busy.
@@ -155,7 +155,7 @@ func isRefusal(err error) bool { return isOverload(err) || retryAfterOf(err) > 0
 // isClientRejected reports whether an endpoint rejected the client without examining the request.
 // That is usually a misconfiguration, but also happens while credentials rotate or a proxy reloads.
 func isClientRejected(err error) bool {
-	return reasonOf(err) == pb.Reason_REASON_UNAUTHENTICATED || errors.Is(err, errIncompatible)
+	return ReasonOf(err) == pb.Reason_REASON_UNAUTHENTICATED || errors.Is(err, errIncompatible)
 }
 
 // isOverload reports whether err comes from a limit on concurrent work. A retry can succeed after

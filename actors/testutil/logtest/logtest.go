@@ -1,4 +1,5 @@
 // Package logtest collects output in the tests of this module.
+// The package is plumbing, with no compatibility promise.
 package logtest
 
 import (

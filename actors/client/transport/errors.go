@@ -1,0 +1,45 @@
+package transport
+
+import (
+	"errors"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// Package client exports and documents these errors.
+var (
+	ErrInvalidArgument  = errors.New("invalid argument")
+	ErrSessionNotFound  = errors.New("session not found")
+	ErrLeaseLost        = errors.New("lease lost")
+	ErrPermissionDenied = errors.New("permission denied")
+	ErrLimitExceeded    = errors.New("limit exceeded")
+	ErrStopped          = errors.New("engine stopped")
+	ErrClosed           = errors.New("session or client closed")
+	ErrOutcomeUnknown   = lease.ErrOutcomeUnknown
+)
+
+var sentinels = map[pb.Reason]error{
+	pb.Reason_REASON_INVALID_ARGUMENT:  ErrInvalidArgument,
+	pb.Reason_REASON_SESSION_NOT_FOUND: ErrSessionNotFound,
+	pb.Reason_REASON_STALE_TOKEN:       lease.StaleToken,
+	pb.Reason_REASON_LEASE_NOT_FOUND:   ErrLeaseLost,
+	pb.Reason_REASON_UNAUTHENTICATED:   ErrPermissionDenied,
+	pb.Reason_REASON_PERMISSION_DENIED: ErrPermissionDenied,
+	pb.Reason_REASON_LIMIT_EXCEEDED:    ErrLimitExceeded,
+	pb.Reason_REASON_OUTCOME_UNKNOWN:   ErrOutcomeUnknown,
+	pb.Reason_REASON_STOPPED:           ErrStopped,
+}
+
+// A rejectedError makes an error from the service match the sentinel for its reason.
+type rejectedError struct{ detail *pb.Error }
+
+func (e rejectedError) Error() string        { return e.detail.Message }
+func (e rejectedError) Unwrap() error        { return e.detail }
+func (e rejectedError) Is(target error) bool { return target == sentinels[e.detail.Reason] }
+
+// ReasonOf returns the reason why the service rejected a request, or zero for any other error.
+func ReasonOf(err error) pb.Reason {
+	detail, _ := errors.AsType[*pb.Error](err)
+	return detail.GetReason()
+}

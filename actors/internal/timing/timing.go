@@ -1,0 +1,57 @@
+// Package timing has the helpers for timers and contexts that the client and its transport share.
+package timing
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+)
+
+// Sleep reports whether d elapsed before ctx was done.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	if d <= 0 { // a timer that is already due can crash the race detector under synctest
+		return ctx.Err() == nil
+	}
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// Jitter returns a random duration between d/2 and d.
+func Jitter(d time.Duration) time.Duration { return d/2 + rand.N(d/2) }
+
+// Overdue returns how long ago a timer should have fired, or 0 if due is zero or in the future.
+func Overdue(due time.Time) time.Duration {
+	if due.IsZero() {
+		return 0
+	}
+	return max(0, time.Since(due))
+}
+
+// ContextError returns an error that matches both ctx.Err() and context.Cause(ctx). ctx must be
+// done.
+func ContextError(ctx context.Context) error {
+	cause := context.Cause(ctx)
+	if errors.Is(cause, ctx.Err()) {
+		return cause
+	}
+	return fmt.Errorf("%w: %w", ctx.Err(), cause)
+}
+
+// WithCancelOf returns a child of parent that is also canceled when other is, with the same cause.
+func WithCancelOf(parent, other context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(parent)
+	if other.Err() != nil {
+		cancel(context.Cause(other))
+	}
+	stop := context.AfterFunc(other, func() { cancel(context.Cause(other)) })
+	return ctx, func() {
+		stop()
+		cancel(nil)
+	}
+}
