@@ -254,11 +254,17 @@ func (c *Call) retryLater(n int, err error) {
 	c.schedule(pause)
 }
 
-// begin returns the number of a new attempt, or 0 if the call is over.
+// begin returns the number of a new attempt, or 0 if the call is over or no attempt is due.
 func (c *Call) begin() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.ctx.Err() != nil {
+		return 0
+	}
+	// A timer that is reset just as it fires runs twice. Only one of the two may make an attempt, or
+	// a write could take effect twice (N12).
+	isDue := !c.due.IsZero() && !time.Now().Before(c.due)
+	if c.attempts > 0 && !isDue {
 		return 0
 	}
 	c.late = max(c.late, timing.Overdue(c.due))

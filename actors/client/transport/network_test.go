@@ -346,3 +346,23 @@ func TestClientWithoutAPIKeySendsNone(t *testing.T) {
 		wantResult(t, getLock(t.Context(), c), nil)
 	})
 }
+
+// A timer cannot be stopped once it has fired, as when a refusal arrives just at the timeout.
+func TestWriteIsSentOnceAfterARefusalAndALateTimer(t *testing.T) {
+	for _, late := range []time.Duration{ms, 10 * ms, 30 * ms} { // in the backoff, the probe and the retry
+		withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+			m := members[0]
+			call := c.NewCall(t.Context(), writeRequest("v"), 0)
+			m.on(probeRPC, answerAfter(20*ms))
+			m.on("Write", func(w http.ResponseWriter, r *http.Request) {
+				m.on("Write", answerAfter(20*ms))
+				time.AfterFunc(late, call.attempt)
+				noLeader(w, r)
+			})
+			_, err := call.Run(t.Context())
+			if retries := len(m.calls("Write")) + len(m.calls("Batch")) - 1; err != nil || retries != 1 {
+				t.Errorf("with a timer that is %v late: got %v after %d retries", late, err, retries)
+			}
+		})
+	}
+}
