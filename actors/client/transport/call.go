@@ -146,7 +146,7 @@ func (c *Call) Run(ctx context.Context) (Reply, error) {
 	if c.reply.Response != nil || c.err != nil {
 		return c.reply, c.err
 	}
-	if c.race != nil && c.Parked == 0 {
+	if c.race != nil && c.Parked == 0 && c.attempts > 0 {
 		c.client.network.reportAbandoned(began, c.race.abandoned)
 	}
 	return Reply{}, c.canceledError(ctx)

@@ -21,7 +21,7 @@ import (
 
 const (
 	// pingAfter is the silence before an HTTP/2 ping. A canceled call leaves such a connection open,
-	// so only a ping replaces it if no caller waits long enough for a second route. It exceeds
+	// so only a ping replaces it unless a call wins on another route. It exceeds
 	// the longest keepalive interval, so a client with a session sends no pings.
 	pingAfter = 10 * time.Second
 	// idleTimeout closes the connections of routes that have lost a race.

@@ -62,7 +62,12 @@ func TestPingReplacesASilentConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, stall := dialHTTP2(t)
 		stall(never)
-		for start := time.Now(); getLock(within(t, MinRetryAfter-ms), c) != nil; time.Sleep(time.Second) {
+		conn := c.network.verified()
+		probe := func() error {
+			_, err := conn.RoundTrip(within(t, MinRetryAfter), probeRequest)
+			return err
+		}
+		for start := time.Now(); probe() != nil; time.Sleep(time.Second) {
 			if time.Since(start) > pingAfter+attemptTimeout {
 				t.Fatal("calls with a short timeout still use the silent connection")
 			}

@@ -45,14 +45,15 @@ type network struct {
 	latency   minLatency
 	verifying chan struct{} // a semaphore, so that concurrent writes share a probe
 
-	mu        sync.Mutex // also guards the routes
-	cfg       Config     // with the latest valid credentials
-	reload    bool       // set once the credentials that the caller passed in may be out of date
-	current   *route
-	responded time.Time        // when current last answered
-	abandoned int              // rounds of calls that have given up on current since it answered
-	silent    bool             // an attempt has been overdue since then
-	failures  map[string]error // by endpoint, since then
+	mu         sync.Mutex // also guards the routes
+	cfg        Config     // with the latest valid credentials
+	reload     bool       // set once the credentials that the caller passed in may be out of date
+	current    *route
+	responded  time.Time        // when current last answered
+	abandoned  int              // rounds of calls that have given up on current since it answered
+	unanswered time.Time        // when the earliest call began that has given up since then, or zero
+	silent     bool             // an attempt has been overdue since then
+	failures   map[string]error // by endpoint, since then
 }
 
 // A route is one way to an endpoint. Until it is known to work, attempts take turns on it, so that
@@ -228,6 +229,7 @@ func (n *network) report(c *conn, began time.Time, err error) {
 	}
 	n.responded = time.Now()
 	n.abandoned = 0
+	n.unanswered = time.Time{}
 	n.silent = false
 	clear(n.failures)
 }
@@ -254,7 +256,14 @@ func (n *network) fail(r *route, err error) {
 func (n *network) reportAbandoned(began time.Time, abandoned int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if time.Since(began) >= MinRetryAfter && !n.responded.After(began) {
+	if n.responded.After(began) {
+		return
+	}
+	// The silence counts across calls, because each one may be too short to show anything.
+	if n.unanswered.IsZero() || began.Before(n.unanswered) {
+		n.unanswered = began
+	}
+	if time.Since(n.unanswered) >= MinRetryAfter {
 		n.abandoned = max(n.abandoned, abandoned+1)
 	}
 }

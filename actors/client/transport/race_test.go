@@ -478,11 +478,14 @@ func TestOnlyTheFirstAttemptIsParked(t *testing.T) {
 func TestCallerWithShortTimeoutsLeavesSilentMembers(t *testing.T) {
 	for name, test := range map[string]struct {
 		parked, limit time.Duration
+		calls         int
 		moves         bool
 	}{
-		"short timeout":      {0, 250 * ms, true},
-		"very short timeout": {0, 249 * ms, false},
-		"parked request":     {time.Hour, 10 * time.Second, false},
+		"short timeout":      {0, 250 * ms, 4, true},
+		"very short timeout": {0, 249 * ms, 5, true},
+		"tiny timeout":       {0, 10 * ms, 28, true},
+		"brief silence":      {0, 10 * ms, 25, false},
+		"parked request":     {time.Hour, 10 * time.Second, 4, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
@@ -490,7 +493,7 @@ func TestCallerWithShortTimeoutsLeavesSilentMembers(t *testing.T) {
 				members[1].goDark()
 				req := &pb.ListEventsRequest{PollTimeout: durationpb.New(test.parked)}
 				var err error
-				for range 4 {
+				for range test.calls {
 					_, err = c.Do(within(t, test.limit), &pb.Request{Op: &pb.Request_ListEvents{ListEvents: req}})
 				}
 				if moved := err == nil; moved != test.moves {
@@ -639,4 +642,33 @@ func TestFailingRequestDoesNotCancelAKeepAliveOnANewRoute(t *testing.T) {
 			wantResult(t, err, nil)
 		})
 	}
+}
+
+func TestCallerWithATimeoutBelowTheConnectTimeFailsOver(t *testing.T) {
+	for name, call := range map[string]func(context.Context, *Client) error{"read": getLock, "write": write} {
+		withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+			members[0].goDark()
+			members[1].distance = 80 * ms
+			members[2].distance = 80 * ms
+			for failures := 0; call(within(t, 100*ms), c) != nil; failures++ {
+				if failures == 10 {
+					t.Fatalf("every %s fails", name)
+				}
+				time.Sleep(time.Second)
+			}
+		})
+	}
+}
+
+func TestImpatientCallersOfAWorkingMemberDialNoOther(t *testing.T) {
+	withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
+		members[0].on("GetLock", answerAfter(100*ms))
+		for range 5 {
+			wantResult(t, getLock(within(t, 50*ms), c), context.DeadlineExceeded)
+			time.Sleep(time.Second)
+			wantResult(t, getLock(within(t, 0), c), context.DeadlineExceeded) // it is never sent
+			wantResult(t, getLock(t.Context(), c), nil)
+		}
+		members[1].wantCalls(t, dials, "[]")
+	})
 }
