@@ -17,11 +17,14 @@ type Config struct {
 	TLS *tls.Config
 	// APIKey authenticates the user. It requires TLS unless all endpoints are loopback addresses.
 	APIKey string
-	// Reload, if set, returns new values for TLS and APIKey. The client calls Reload when it
-	// reconnects, and it reconnects whenever its credentials are rejected. Credentials can
-	// therefore rotate while leases are held. Invalid values are ignored. Reload is never called
-	// concurrently and must not block.
-	Reload func() (tlsConfig *tls.Config, apiKey string)
+	// Reload, if set, returns the current credentials, so that they can rotate while leases are held.
+	// The client calls it when it reconnects, and reconnects whenever its credentials are rejected.
+	// Reload is never called concurrently and must not block.
+	//
+	// The client takes only RootCAs and Certificates from tlsConfig; the other settings stay as they
+	// are in TLS. It logs a warning and keeps all previous credentials if Reload fails, turns TLS on
+	// or off, or omits CAs, a certificate or an API key that the client has.
+	Reload func() (tlsConfig *tls.Config, apiKey string, err error)
 	// Logger, if set, receives reconnections, failing keepalives, lost leases, and a warning if a
 	// TTL is too short for the distance to the service. At level Info, it also receives the holders
 	// of a lock for which an acquire has waited 3 s, and later the grant. Its handler must not block

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 )
 
@@ -16,7 +17,7 @@ type Config struct {
 	Endpoints []string
 	TLS       *tls.Config
 	APIKey    string
-	Reload    func() (tlsConfig *tls.Config, apiKey string)
+	Reload    func() (tlsConfig *tls.Config, apiKey string, err error)
 	Logger    *slog.Logger
 }
 
@@ -54,4 +55,33 @@ func (cfg Config) proxy(endpoint string) *url.URL {
 	target := &url.URL{Scheme: cfg.scheme(), Host: endpoint}
 	proxy, _ := http.ProxyFromEnvironment(&http.Request{URL: target}) // each call reports the error
 	return proxy
+}
+
+// reloaded returns cfg with the credentials from cfg.Reload. They can only be added or replaced, and
+// no other TLS setting is taken over, so that a faulty Reload cannot weaken a connection.
+func (cfg Config) reloaded() (Config, error) {
+	fresh, apiKey, err := cfg.Reload()
+	switch {
+	case err != nil:
+		return Config{}, err
+	case (fresh == nil) != (cfg.TLS == nil):
+		return Config{}, errors.New("a reload must not turn TLS on or off")
+	case apiKey == "" && cfg.APIKey != "":
+		return Config{}, errors.New("a reload must not remove the API key")
+	}
+	cfg.APIKey = apiKey
+	if fresh == nil {
+		return cfg, cfg.validate()
+	}
+
+	if fresh.RootCAs == nil && cfg.TLS.RootCAs != nil {
+		return Config{}, errors.New("a reload must not replace RootCAs with the system's roots")
+	}
+	if len(fresh.Certificates) == 0 && len(cfg.TLS.Certificates) > 0 {
+		return Config{}, errors.New("a reload must not remove the client certificate")
+	}
+	cfg.TLS = cfg.TLS.Clone()
+	cfg.TLS.RootCAs = fresh.RootCAs
+	cfg.TLS.Certificates = slices.Clone(fresh.Certificates)
+	return cfg, cfg.validate()
 }

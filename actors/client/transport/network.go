@@ -45,9 +45,11 @@ type network struct {
 	latency   minLatency
 	verifying chan struct{} // a semaphore, so that concurrent writes share a probe
 
-	mu         sync.Mutex // also guards the routes
-	cfg        Config     // with the latest valid credentials
-	reload     bool       // set once the credentials that the caller passed in may be out of date
+	mu           sync.Mutex // also guards the routes
+	cfg          Config     // with the latest valid credentials
+	reload       bool       // set once the credentials that the caller passed in may be out of date
+	reloadFailed bool       // so that a series of failures is logged once
+
 	current    *route
 	responded  time.Time        // when current last answered
 	abandoned  int              // rounds of calls that have given up on current since it answered
@@ -81,6 +83,7 @@ func newNetwork(ctx context.Context, cfg Config, resolver *resolve.Dialer) *netw
 		failures:  make(map[string]error),
 	}
 	n.cfg.Endpoints = n.endpoints
+	n.cfg.TLS = cfg.TLS.Clone() // Reload may modify the original
 	for _, endpoint := range n.endpoints {
 		if cfg.proxy(endpoint) == nil { // a proxy does the lookup for the client
 			resolver.Prefetch(endpoint)
@@ -128,11 +131,7 @@ func (n *network) conn(r *route) *conn {
 		return r.conn
 	}
 	if n.reload && n.cfg.Reload != nil {
-		reloaded := n.cfg
-		reloaded.TLS, reloaded.APIKey = n.cfg.Reload()
-		if reloaded.validate() == nil {
-			n.cfg = reloaded
-		}
+		n.reloadCredentials()
 	}
 	n.reload = true
 	r.conn = newConn(n.ctx, n.cfg, r.endpoint, n.resolver)
@@ -140,6 +139,18 @@ func (n *network) conn(r *route) *conn {
 	r.conn.anyMember = n.anyMember
 	r.conn.latency = &n.latency
 	return r.conn
+}
+
+// reloadCredentials keeps the previous credentials if the new ones are unusable. The caller must
+// hold mu.
+func (n *network) reloadCredentials() {
+	cfg, err := n.cfg.reloaded()
+	if err == nil {
+		n.cfg = cfg
+	} else if !n.reloadFailed {
+		n.log.Warn("cannot reload the credentials, so the previous ones stay in use", "error", err)
+	}
+	n.reloadFailed = err != nil
 }
 
 // try sends an idempotent request on a route. While the member answers that it has no leader, try

@@ -576,7 +576,7 @@ func TestNewConnectionsReloadTheCredentials(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFakeCluster(t, 1)
 			f.cfg.APIKey = "old"
-			f.cfg.Reload = func() (*tls.Config, string) { return nil, test.reloaded }
+			f.cfg.Reload = func() (*tls.Config, string, error) { return nil, test.reloaded, nil }
 			var valid, latest atomic.Value
 			valid.Store("old")
 			f.members[0].on(anyRPC, func(w http.ResponseWriter, r *http.Request) {

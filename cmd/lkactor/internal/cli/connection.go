@@ -148,14 +148,14 @@ func (f *credentialFiles) load(selected func(name string) bool) error {
 	return nil
 }
 
-// reload implements client.Config.Reload. It skips pipes, which can be read only once, and ignores
-// errors, because a file may be half written.
-func (f *credentialFiles) reload() (*tls.Config, string) {
+// reload implements client.Config.Reload. It skips pipes, which can be read only once. It never
+// fails: an unusable file keeps its previous contents, and must not stop the others from rotating.
+func (f *credentialFiles) reload() (*tls.Config, string, error) {
 	_ = f.load(func(name string) bool {
 		info, err := os.Stat(name)
 		return err == nil && info.Mode().IsRegular()
 	})
-	return f.tls.Clone(), f.apiKey
+	return f.tls.Clone(), f.apiKey, nil
 }
 
 func loadAPIKey(file string) (string, error) {
