@@ -11,7 +11,8 @@ import (
 // Config configures [Dial].
 type Config struct {
 	// Endpoints lists the members of one cluster as "host:port". The client uses one at a time,
-	// chosen at random, and moves on when it fails or is slow to respond.
+	// chosen at random, and moves on when it fails or is slow to respond. A name with several IP
+	// addresses counts as that many members.
 	Endpoints []string
 	// TLS enables TLS if it is not nil. It may include a client certificate.
 	TLS *tls.Config

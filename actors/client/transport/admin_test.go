@@ -115,16 +115,17 @@ func TestAdminReturnsOtherErrorsAndEndsWithItsClient(t *testing.T) {
 	})
 }
 
+func answerView(id, leader string) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		status := &pb.ClusterStatus{ClusterId: id, Leader: leader}
+		data, _ := proto.Marshal(&pb.GetClusterStatusResponse{Cluster: status})
+		w.Header().Set("Content-Type", "application/proto")
+		_, _ = w.Write(data)
+	}
+}
+
 func TestClusterStatus(t *testing.T) {
 	t.Parallel()
-	view := func(id, leader string) http.HandlerFunc {
-		return func(w http.ResponseWriter, _ *http.Request) {
-			status := &pb.ClusterStatus{ClusterId: id, Leader: leader}
-			data, _ := proto.Marshal(&pb.GetClusterStatusResponse{Cluster: status})
-			w.Header().Set("Content-Type", "application/proto")
-			_, _ = w.Write(data)
-		}
-	}
 	broken := answerStatus(http.StatusBadGateway)
 	denied := answerReason(pb.Reason_REASON_PERMISSION_DENIED)
 	var started atomic.Bool
@@ -132,12 +133,12 @@ func TestClusterStatus(t *testing.T) {
 		if !started.Swap(true) {
 			panic(http.ErrAbortHandler)
 		}
-		view("x", "a")(w, r)
+		answerView("x", "a")(w, r)
 	}
 	var asked atomic.Bool
 	slow := func(w http.ResponseWriter, r *http.Request) { // as when it waits for a frozen member
 		if !asked.Swap(true) && timing.Sleep(r.Context(), 2500*time.Millisecond) {
-			view("x", "a")(w, r)
+			answerView("x", "a")(w, r)
 		}
 	}
 	var frozen atomic.Bool
@@ -145,21 +146,21 @@ func TestClusterStatus(t *testing.T) {
 		if !frozen.Swap(true) {
 			answerAfter(never)(w, r)
 		}
-		view("x", "a")(w, r)
+		answerView("x", "a")(w, r)
 	}
 	for name, test := range map[string]struct {
 		members []http.HandlerFunc
 		want    string
 	}{
 		"no endpoints":  {nil, "invalid argument"},
-		"one leader":    {[]http.HandlerFunc{view("x", ""), view("", ""), broken, view("x", "a")}, `leader "a" of x`},
-		"single member": {[]http.HandlerFunc{view("x", "")}, `leader "" of x`},
+		"one leader":    {[]http.HandlerFunc{answerView("x", ""), answerView("", ""), broken, answerView("x", "a")}, `leader "a" of x`},
+		"single member": {[]http.HandlerFunc{answerView("x", "")}, `leader "" of x`},
 		"starting":      {[]http.HandlerFunc{starting}, `leader "a" of x`},
 		"slow member":   {[]http.HandlerFunc{slow, broken}, `leader "a" of x`},
 		"load balancer": {[]http.HandlerFunc{balanced}, `leader "a" of x`},
-		"no quorum":     {[]http.HandlerFunc{view("x", ""), broken}, `leader "" of x`},
-		"frozen member": {[]http.HandlerFunc{view("x", "a"), answerAfter(never)}, `leader "a" of x`},
-		"two clusters":  {[]http.HandlerFunc{view("x", "a"), view("y", "b")}, " is in y"},
+		"no quorum":     {[]http.HandlerFunc{answerView("x", ""), broken}, `leader "" of x`},
+		"frozen member": {[]http.HandlerFunc{answerView("x", "a"), answerAfter(never)}, `leader "a" of x`},
+		"two clusters":  {[]http.HandlerFunc{answerView("x", "a"), answerView("y", "b")}, " is in y"},
 		"no permission": {[]http.HandlerFunc{denied}, "denied true"},
 		"invalid key":   {[]http.HandlerFunc{answerStatus(401), answerStatus(401)}, "denied true"},
 	} {

@@ -39,7 +39,7 @@ type openBatch struct {
 func withBatches(t *testing.T, test func(*testing.T, *batchTest)) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCluster(t, 1)
-		b := &batchTest{member: f.members[0], conn: newConn(t.Context(), f.cfg, f.cfg.Endpoints[0], &f.resolver)}
+		b := &batchTest{member: f.members[0], conn: newConn(t.Context(), f.cfg, endpoint{address: f.cfg.Endpoints[0]}, &f.resolver)}
 		b.member.on("Write", answerAfter(never))
 		b.member.on("Batch", connect.NewServerStreamHandler(pbconnect.LockServiceBatchProcedure, b.serve).ServeHTTP)
 		b.write(t.Context(), "unary")

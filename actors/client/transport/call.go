@@ -423,7 +423,7 @@ func (c *Call) finalError(err error, latest bool) error {
 // isRejected reports whether err rejects the client, and is not just the opinion of a few endpoints.
 // The caller must hold mu.
 func (c *Call) isRejected(err error) bool {
-	return isClientRejected(err) && (c.race == nil || mostReject(c.client.network.endpoints, c.race.failures))
+	return isClientRejected(err) && (c.race == nil || mostReject(c.client.network.currentEndpoints(), c.race.failures))
 }
 
 // idempotent reports whether req may be repeated after an unknown outcome (N12).

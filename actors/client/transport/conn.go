@@ -89,13 +89,13 @@ type conn struct {
 }
 
 // newConn returns a conn that connects on first use. Its batches are canceled when ctx is done.
-func newConn(ctx context.Context, cfg Config, endpoint string, resolver *resolve.Dialer) *conn {
-	c := &conn{url: cfg.scheme() + "://" + endpoint, apiKey: cfg.APIKey, latency: new(minLatency)}
+func newConn(ctx context.Context, cfg Config, e endpoint, resolver *resolve.Dialer) *conn {
+	c := &conn{url: cfg.scheme() + "://" + e.address, apiKey: cfg.APIKey, latency: new(minLatency)}
 	dial := func(ctx context.Context, _, address string) (net.Conn, error) {
 		// A dial outlives its request, so that a later one can use the connection.
 		ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 		defer cancel()
-		return resolver.Dial(ctx, address)
+		return resolver.DialServer(ctx, address, e.server)
 	}
 	c.closed, c.markClosed = context.WithCancelCause(ctx)
 	// Plaintext connections use HTTP/1.1, which needs less CPU. With TLS, HTTP/2 saves handshakes.

@@ -266,7 +266,7 @@ func (f *fakeCluster) connect(t *testing.T) *Client {
 	}
 	t.Cleanup(c.Close)
 	for _, r := range c.network.routes {
-		f.member(r.endpoint)
+		f.member(r.endpoint.address)
 	}
 	return c
 }

@@ -23,9 +23,6 @@ const (
 	// retransmitTimeout is how long TCP takes to replace a lost packet of a new connection
 	// (RFC 6298, section 2.1).
 	retransmitTimeout = time.Second
-	// minRoutes is the least number of routes. An address may be that of a load balancer, which can
-	// connect each route to a different member.
-	minRoutes = 4
 )
 
 var errReplaced = errors.New("the client has switched connections")
@@ -37,8 +34,7 @@ var errReplaced = errors.New("the client has switched connections")
 // race), and the one on which it succeeds becomes the current one.
 type network struct {
 	ctx       context.Context // of the client
-	endpoints []string
-	routes    []*route
+	addresses []string        // cfg.Endpoints, in the order of the ring
 	resolver  *resolve.Dialer
 	log       *slog.Logger
 	anyMember bool // see Dialer
@@ -50,19 +46,22 @@ type network struct {
 	reload       bool       // set once the credentials that the caller passed in may be out of date
 	reloadFailed bool       // so that a series of failures is logged once
 
+	endpoints   []endpoint // replaced, never modified
+	routes      []*route
+	ringVersion int // counts the changes of endpoints and routes
+
 	current    *route
 	responded  time.Time        // when current last answered
 	abandoned  int              // rounds of calls that have given up on current since it answered
 	unanswered time.Time        // when the earliest call began that has given up since then, or zero
 	silent     bool             // an attempt has been overdue since then
-	failures   map[string]error // by endpoint, since then
+	failures   map[string]error // by address, since then
 }
 
 // A route is one way to an endpoint. Until it is known to work, attempts take turns on it, so that
 // many calls share a dial and add little load during an outage.
 type route struct {
-	index    int
-	endpoint string
+	endpoint endpoint
 	// Keepalives have their own turn, so that a slow request cannot hold them back.
 	turn, keepAliveTurn chan struct{}
 
@@ -75,31 +74,25 @@ type route struct {
 func newNetwork(ctx context.Context, cfg Config, resolver *resolve.Dialer) *network {
 	n := &network{
 		ctx:       ctx,
-		endpoints: slices.Clone(cfg.Endpoints),
 		resolver:  resolver,
 		log:       cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)),
 		verifying: make(chan struct{}, 1),
 		cfg:       cfg,
 		failures:  make(map[string]error),
 	}
-	n.cfg.Endpoints = n.endpoints
+	n.cfg.Endpoints = slices.Clone(cfg.Endpoints)
 	n.cfg.TLS = cfg.TLS.Clone() // Reload may modify the original
-	for _, endpoint := range n.endpoints {
+	for _, endpoint := range cfg.Endpoints {
 		if cfg.proxy(endpoint) == nil { // a proxy does the lookup for the client
 			resolver.Prefetch(endpoint)
 		}
 	}
-	shuffled := rand.Perm(len(n.endpoints)) // so that a fleet spreads over the members
-	for i := range max(2*len(shuffled), minRoutes) {
-		endpoint := n.endpoints[shuffled[i%len(shuffled)]]
-		n.routes = append(n.routes, &route{
-			index:         i,
-			endpoint:      endpoint,
-			turn:          make(chan struct{}, 1),
-			keepAliveTurn: make(chan struct{}, 1),
-		})
+	// The order and the first server are random, so that a fleet spreads over the members.
+	for _, i := range rand.Perm(len(cfg.Endpoints)) {
+		n.addresses = append(n.addresses, cfg.Endpoints[i])
 	}
-	n.current = n.routes[0]
+	n.current = newRoute(endpoint{n.addresses[0], rand.N(serverNumbers)})
+	n.updateRing()
 	return n
 }
 
@@ -219,6 +212,10 @@ func (n *network) report(c *conn, began time.Time, err error) {
 	if r.conn != c {
 		return
 	}
+	if !slices.Contains(n.routes, r) { // it was removed just as the attempt began
+		r.discard(errReplaced)
+		return
+	}
 	if needsFailover(err) {
 		n.fail(r, err)
 		return
@@ -233,7 +230,7 @@ func (n *network) report(c *conn, began time.Time, err error) {
 			return
 		}
 		if !n.responded.IsZero() {
-			n.log.Info("reconnected to the lock service", "endpoint", r.endpoint, "previous", n.current.endpoint)
+			n.log.Info("reconnected to the lock service", "endpoint", r.endpoint.address, "previous", n.current.endpoint.address)
 		}
 		n.current.discard(errReplaced)
 		n.current = r
@@ -248,7 +245,7 @@ func (n *network) report(c *conn, began time.Time, err error) {
 // fail records that an attempt on a route has failed. The caller must hold mu.
 func (n *network) fail(r *route, err error) {
 	if !errors.Is(err, context.DeadlineExceeded) {
-		n.failures[r.endpoint] = err
+		n.failures[r.endpoint.address] = err
 	}
 	r.working = false
 	if !time.Now().Before(r.resume) { // attempts that fail together count once

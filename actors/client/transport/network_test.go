@@ -215,7 +215,7 @@ func TestTimeoutNamesTheFailureOfEachMember(t *testing.T) {
 		members[2].on("GetLock", answerAfter(never))
 		message := fmt.Sprint(getLock(within(t, time.Minute), c))
 		for route, want := range []string{"injected", "connection refused", "no response, or no leader"} {
-			want = c.network.routes[route].endpoint + ": " + want
+			want = c.network.routes[route].endpoint.address + ": " + want
 			if !strings.Contains(message, want) {
 				t.Errorf("%q does not contain %q", message, want)
 			}

@@ -24,16 +24,17 @@ import (
 // because A is the only member that is known to be reachable, and a firewall may just have dropped
 // its connection.
 type race struct {
-	network   *network
-	step      time.Duration
-	abandoned int    // the network's, when the race began
-	origin    *route // the current route, as the race last saw it
-	position  int    // of the next route in the order from origin
-	repeat    bool   // the next attempt takes the same route as the latest
-	latest    *route
-	running   []*route         // of each attempt in progress
-	first     [1]*route        // backs running, so that the common case allocates nothing
-	failures  map[string]error // by endpoint; nil until there is one
+	network     *network
+	step        time.Duration
+	abandoned   int    // the network's, when the race began
+	origin      *route // the current route, as the race last saw it
+	ringVersion int    // likewise
+	position    int    // of the next route in the order from origin
+	repeat      bool   // the next attempt takes the same route as the latest
+	latest      *route
+	running     []*route           // of each attempt in progress
+	first       [1]*route          // backs running, so that the common case allocates nothing
+	failures    map[endpoint]error // nil until there is one
 }
 
 func (n *network) newRace() *race {
@@ -44,7 +45,7 @@ func (n *network) newRace() *race {
 	return r
 }
 
-// minority returns how many members of the cluster can fail, but at least 1.
+// minority returns how many members of the cluster can fail, but at least 1. The caller must hold mu.
 func (n *network) minority() int { return max(1, (len(n.endpoints)-1)/2) }
 
 // routeAt returns the route at a position in the order of a race. That is the order of the ring,
@@ -59,7 +60,7 @@ func (n *network) routeAt(origin *route, position int) *route {
 	case offset > early && offset <= second:
 		offset--
 	}
-	return n.routes[(origin.index+offset)%len(n.routes)]
+	return n.routes[(slices.Index(n.routes, origin)+offset)%len(n.routes)]
 }
 
 // next returns the route for the next attempt, and how long to wait for an answer before another
@@ -69,7 +70,11 @@ func (r *race) next(retryAfter time.Duration) (*route, time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	isFirst := r.origin == nil
-	if n.current != r.origin {
+	if !isFirst || r.abandoned > 0 { // otherwise, only the current route matters
+		n.updateRing()
+	}
+	if n.current != r.origin || n.ringVersion != r.ringVersion {
+		r.ringVersion = n.ringVersion
 		r.origin = n.current
 		r.position = 0
 		r.repeat = false
@@ -114,7 +119,7 @@ func (r *race) advance() *route {
 		if !slices.Contains(r.running, next) {
 			return next
 		}
-		if r.busyRoutes() == len(r.network.routes) && next != r.origin {
+		if r.busyRoutes() >= len(r.network.routes) && next != r.origin {
 			next.discard(errReplaced)
 			return next
 		}
@@ -139,30 +144,30 @@ func (r *race) finish(used *route, err error) {
 		return // the call is over
 	}
 	if r.failures == nil {
-		r.failures = make(map[string]error)
+		r.failures = make(map[endpoint]error)
 	}
 	r.failures[used.endpoint] = err
 }
 
 // triedAll reports whether every endpoint has had an attempt.
 func (r *race) triedAll() bool {
-	untried := func(endpoint string) bool {
+	untried := func(e endpoint) bool {
 		for _, route := range r.running {
-			if route.endpoint == endpoint {
+			if route.endpoint == e {
 				return false
 			}
 		}
-		return r.failures[endpoint] == nil
+		return r.failures[e] == nil
 	}
-	return !slices.ContainsFunc(r.network.endpoints, untried)
+	return !slices.ContainsFunc(r.network.currentEndpoints(), untried)
 }
 
 // mostReject reports whether most endpoints have rejected the client. One member with a bad
 // certificate or an outdated auth file is no reason to fail.
-func mostReject(endpoints []string, failures map[string]error) bool {
+func mostReject(endpoints []endpoint, failures map[endpoint]error) bool {
 	rejections := 0
-	for _, endpoint := range endpoints {
-		if isClientRejected(failures[endpoint]) {
+	for _, e := range endpoints {
+		if isClientRejected(failures[e]) {
 			rejections++
 		}
 	}

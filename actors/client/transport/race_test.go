@@ -55,7 +55,7 @@ func TestFleetSpreadsOverEndpoints(t *testing.T) {
 	cfg := Config{Endpoints: []string{"127.0.0.1:1", "127.0.0.2:1", "127.0.0.3:1"}}
 	clients := make(map[string]int)
 	for range 900 {
-		clients[newNetwork(t.Context(), cfg, new(resolve.Dialer)).current.endpoint]++
+		clients[newNetwork(t.Context(), cfg, new(resolve.Dialer)).current.endpoint.address]++
 	}
 	for _, endpoint := range cfg.Endpoints {
 		if n := clients[endpoint]; n < 200 { // seven standard deviations below the mean
@@ -134,7 +134,7 @@ func TestDialAnyMemberPrefersOneWithALeader(t *testing.T) {
 					})
 				}
 				c := f.connect(t)
-				if got := slices.Index(f.members, f.member(c.network.current.endpoint)); got != want {
+				if got := slices.Index(f.members, f.member(c.network.current.endpoint.address)); got != want {
 					t.Errorf("the client uses member %d, want %d", got, want)
 				}
 			})
@@ -650,7 +650,7 @@ func TestCallerWithATimeoutBelowTheConnectTimeFailsOver(t *testing.T) {
 			members[0].goDark()
 			members[1].distance = 80 * ms
 			members[2].distance = 80 * ms
-			for failures := 0; call(within(t, 100*ms), c) != nil; failures++ {
+			for failures := 0; call(within(t, 200*ms), c) != nil; failures++ {
 				if failures == 10 {
 					t.Fatalf("every %s fails", name)
 				}

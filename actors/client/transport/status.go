@@ -29,15 +29,22 @@ func ClusterStatus(ctx context.Context, cfg Config) (view *pb.ClusterStatus, unr
 	if err := cfg.validate(); err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", ErrInvalidArgument, err)
 	}
+	return clusterStatus(ctx, cfg, new(resolve.Dialer))
+}
+
+func clusterStatus(
+	ctx context.Context, cfg Config, resolver *resolve.Dialer,
+) (view *pb.ClusterStatus, unresolved []error, err error) {
 	s := &survey{
 		cfg:      cfg,
-		views:    make(map[string]*pb.ClusterStatus),
-		failures: make(map[string]error),
+		resolver: resolver,
+		views:    make(map[endpoint]*pb.ClusterStatus),
+		failures: make(map[endpoint]error),
 	}
 	s.run(ctx)
-	for _, endpoint := range cfg.Endpoints {
-		if err := s.lookupError(endpoint); err != nil {
-			unresolved = append(unresolved, fmt.Errorf("%s: %w", endpoint, err))
+	for _, address := range cfg.Endpoints {
+		if err := s.lookupError(address); err != nil {
+			unresolved = append(unresolved, fmt.Errorf("%s: %w", address, err))
 		}
 	}
 	view, err = s.result(ctx)
@@ -47,13 +54,13 @@ func ClusterStatus(ctx context.Context, cfg Config) (view *pb.ClusterStatus, unr
 // A survey asks all endpoints for their view of the cluster.
 type survey struct {
 	cfg      Config
-	resolver resolve.Dialer
+	resolver *resolve.Dialer
 	stop     context.CancelFunc
 	grace    sync.Once // starts statusGrace
 
 	mu        sync.Mutex
-	views     map[string]*pb.ClusterStatus // the latest of each endpoint
-	failures  map[string]error             // the latest of each endpoint, or nil if it has responded
+	views     map[endpoint]*pb.ClusterStatus // the latest of each endpoint
+	failures  map[endpoint]error             // the latest of each endpoint, or nil if it has responded
 	best      *pb.ClusterStatus
 	rejection error // by a member, or by most endpoints
 }
@@ -62,23 +69,36 @@ func (s *survey) run(ctx context.Context) {
 	ctx, s.stop = context.WithCancel(ctx)
 	defer s.stop()
 	var askers sync.WaitGroup
-	// A single endpoint is asked twice, because it may be a load balancer with a frozen member.
-	for i := range max(2, len(s.cfg.Endpoints)) {
-		askers.Go(func() { s.keepAsking(ctx, s.cfg.Endpoints[i%len(s.cfg.Endpoints)]) })
+	for _, address := range s.cfg.Endpoints {
+		askers.Go(func() { s.keepAsking(ctx, endpoint{address, 0}) })
+		askers.Go(func() {
+			if s.cfg.proxy(address) == nil {
+				s.resolver.Await(ctx, address)
+			}
+			for _, e := range listEndpoints([]string{address}, 0, s.resolver)[1:] {
+				askers.Go(func() { s.keepAsking(ctx, e) })
+			}
+			// A single endpoint is asked twice, because it may be a load balancer with a frozen member.
+			if len(s.endpoints()) == 1 {
+				s.keepAsking(ctx, endpoint{address, 0})
+			}
+		})
 	}
 	askers.Wait()
 }
 
+func (s *survey) endpoints() []endpoint { return listEndpoints(s.cfg.Endpoints, 0, s.resolver) }
+
 // keepAsking asks an endpoint until it names a leader or ctx is done.
-func (s *survey) keepAsking(ctx context.Context, endpoint string) {
+func (s *survey) keepAsking(ctx context.Context, e endpoint) {
 	for n := 1; ; n++ {
 		// Behind a load balancer, each new conn may reach another member.
-		c := newConn(ctx, s.cfg, endpoint, &s.resolver)
+		c := newConn(ctx, s.cfg, e, s.resolver)
 		attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
 		resp, err := invoke[pb.GetClusterStatusResponse](
 			attempt, c, pbconnect.AdminServiceGetClusterStatusProcedure, &pb.GetClusterStatusRequest{})
 		if err == nil || attempt.Err() == nil {
-			s.record(endpoint, resp.GetCluster(), err)
+			s.record(e, resp.GetCluster(), err)
 		}
 		cancel()
 		c.close()
@@ -89,20 +109,20 @@ func (s *survey) keepAsking(ctx context.Context, endpoint string) {
 }
 
 // record stores an endpoint's response, and stops the survey if its result cannot improve.
-func (s *survey) record(endpoint string, view *pb.ClusterStatus, err error) {
+func (s *survey) record(e endpoint, view *pb.ClusterStatus, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	fromMember := connect.IsWireError(err)
 	err = rpcError(err)
-	s.failures[endpoint] = err
+	s.failures[e] = err
 	switch {
 	case err == nil:
-		s.views[endpoint] = view
+		s.views[e] = view
 		if s.best.GetLeader() == "" {
 			s.best = view
 		}
 	case isClientRejected(err):
-		if mostReject(s.cfg.Endpoints, s.failures) {
+		if mostReject(s.endpoints(), s.failures) {
 			s.rejection = err
 		}
 	case fromMember:
@@ -113,13 +133,13 @@ func (s *survey) record(endpoint string, view *pb.ClusterStatus, err error) {
 		return
 	}
 	s.grace.Do(func() { time.AfterFunc(statusGrace, s.stop) })
-	for _, other := range s.cfg.Endpoints {
+	for _, other := range s.endpoints() {
 		if _, heard := s.failures[other]; !heard {
 			return
 		}
 	}
 	onlyRejections := s.best == nil && isClientRejected(s.rejection)
-	if s.best.GetLeader() != "" || onlyRejections || len(s.cfg.Endpoints) == 1 {
+	if s.best.GetLeader() != "" || onlyRejections || len(s.endpoints()) == 1 {
 		s.stop()
 	}
 }
@@ -130,15 +150,19 @@ func (s *survey) result(ctx context.Context) (*pb.ClusterStatus, error) {
 		return nil, s.rejection
 	}
 	if s.best == nil {
-		return nil, fmt.Errorf("%w (%s)", timing.ContextError(ctx), describeEndpoints(s.cfg, s.failures, &s.resolver))
+		failures := make(map[string]error)
+		for e, err := range s.failures {
+			failures[e.address] = err
+		}
+		return nil, fmt.Errorf("%w (%s)", timing.ContextError(ctx), describeEndpoints(s.cfg, failures, s.resolver))
 	}
 
 	distinct := make(map[string]bool)
 	var found []string
-	for _, endpoint := range s.cfg.Endpoints {
-		if id := s.views[endpoint].GetClusterId(); id != "" {
+	for _, e := range s.endpoints() {
+		if id := s.views[e].GetClusterId(); id != "" {
 			distinct[id] = true
-			found = append(found, endpoint+" is in "+id)
+			found = append(found, e.address+" is in "+id)
 		}
 	}
 	if len(distinct) > 1 {
@@ -149,10 +173,10 @@ func (s *survey) result(ctx context.Context) (*pb.ClusterStatus, error) {
 }
 
 // lookupError returns an error if an endpoint has not responded because of the DNS.
-func (s *survey) lookupError(endpoint string) error {
-	err, heard := s.failures[endpoint]
+func (s *survey) lookupError(address string) error {
+	err, heard := s.failures[endpoint{address, 0}]
 	if !heard {
-		return s.resolver.Problem(endpoint)
+		return s.resolver.Problem(address)
 	}
 	if _, ok := errors.AsType[*net.DNSError](err); ok {
 		return err

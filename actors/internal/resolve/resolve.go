@@ -132,6 +132,13 @@ func (d *Dialer) Prefetch(address string) {
 	}
 }
 
+// Await is like Prefetch, but waits for the answer as long as a dial would.
+func (d *Dialer) Await(ctx context.Context, address string) {
+	if host, isName := hostName(address); isName {
+		d.lookUp(host).await(ctx)
+	}
+}
+
 // Suggest adds ip to the addresses that are tried if the lookup for a "host:port" address fails or
 // is slow, in place of any earlier suggestion. It helps a process that has never had an answer. The
 // caller must verify who is at the other end of each connection.
@@ -223,6 +230,11 @@ func (d *Dialer) dialIP(ctx context.Context, address string) (net.Conn, error) {
 
 // Dial connects to a "host:port" address. If the lookup has failed or is slow, the error says so.
 func (d *Dialer) Dial(ctx context.Context, address string) (net.Conn, error) {
+	return d.dial(ctx, address, slices.Clone)
+}
+
+// dial tries the host's IP addresses in the order that arrange returns.
+func (d *Dialer) dial(ctx context.Context, address string, arrange func(ips []string) []string) (net.Conn, error) {
 	host, isName := hostName(address)
 	if !isName {
 		return d.dialIP(ctx, address)
@@ -246,9 +258,9 @@ func (d *Dialer) Dial(ctx context.Context, address string) (net.Conn, error) {
 		case <-attempt.Done():
 		}
 	}()
-	conn, err := d.dialAny(attempt, ips, port)
+	conn, err := d.dialAny(attempt, arrange(ips), port)
 	if err != nil && hasMoved() && len(l.candidates()) > 0 {
-		conn, err = d.dialAny(ctx, l.candidates(), port)
+		conn, err = d.dialAny(ctx, arrange(l.candidates()), port)
 	}
 	if problem := l.problem(); err != nil && problem != nil {
 		return nil, fmt.Errorf("%w; at the last known address: %w", problem, err)

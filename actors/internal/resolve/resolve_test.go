@@ -238,3 +238,43 @@ func TestOldestHostIsForgotten(t *testing.T) {
 		}
 	})
 }
+
+func TestAddressesSurviveAFailureOfTheNameServer(t *testing.T) {
+	for _, failure := range []*net.DNSError{{IsTimeout: true}, {IsTemporary: true}, {Err: "server misbehaving"}} {
+		inWorld(t, func(t *testing.T, w *world) {
+			w.answer(0, "1.0.0.1")
+			w.Await(t.Context(), "h:7")
+			w.LookupHost = func(context.Context, string) ([]string, error) { return nil, failure }
+			w.wantDial(t, time.Second, "1.0.0.1:7 in 0s")
+			w.wantDial(t, time.Second, "1.0.0.1:7 in 0s")
+		})
+	}
+}
+
+func TestDialServer(t *testing.T) {
+	for _, test := range []struct {
+		answer     string
+		n, servers int
+		order      string
+	}{
+		{"1.0.0.3 1.0.0.1 1.0.0.2", 4, 3, "1.0.0.2 1.0.0.3 1.0.0.1"},
+		{"1.0.0.1 1.0.0.1", 1, 1, "1.0.0.1"},
+		{"::1 1.0.0.1", 1, 1, "::1 1.0.0.1"},
+		{"1.0.0.1 1.0.0.2 ::1 ::2", 1, 2, "1.0.0.2 ::2 1.0.0.1 ::1"},
+		{"::1 1.0.0.1 1.0.0.2", 1, 2, "1.0.0.2 ::1 1.0.0.1"},
+	} {
+		inWorld(t, func(t *testing.T, w *world) {
+			w.answer(0, strings.Fields(test.answer)...)
+			var order []string
+			w.DialIP = func(_ context.Context, address string) (net.Conn, error) {
+				ip, _, _ := net.SplitHostPort(address)
+				order = append(order, ip)
+				return nil, errors.New("refused")
+			}
+			_, _ = w.DialServer(t.Context(), "h:7", test.n)
+			if servers := w.Servers("h:7"); servers != test.servers || strings.Join(order, " ") != test.order {
+				t.Errorf("%+v: got %d servers and the order %v", test, servers, order)
+			}
+		})
+	}
+}

@@ -23,6 +23,8 @@ import (
 
 const (
 	clientPort = ":7411"
+	// sharedName has the addresses of all members, always in the same order.
+	sharedName = "locks.test"
 	// fileLimit is the members' limit of file descriptors. It is the default of many systems.
 	fileLimit = 1024
 	// callTimeout limits the operator's calls.
@@ -38,6 +40,8 @@ const (
 	// Clients send plaintext only to loopback addresses. With plain, the jobs' hosts therefore
 	// translate one of those to each member's address, and only the members use the DNS.
 	plain transport = "plain"
+	// oneName is like withTLS, but jobs know only sharedName.
+	oneName transport = "one name"
 )
 
 // forEachTransport runs parallel subtests.
@@ -78,7 +82,7 @@ func startCluster(t *testing.T, transport transport, g geography) *cluster {
 	c := &cluster{router: newRouter(t, g), transport: transport, dir: filepath.Join(t.TempDir(), "cluster")}
 	c.operator = c.addHost(supportRole)
 	c.nameServers = []*host{c.addHost(supportRole), c.addHost(supportRole)}
-	addresses := make(map[string]netip.Addr)
+	addresses := make(map[string][]netip.Addr)
 	var list []string
 	for i, name := range []string{"a", "b", "c"} {
 		m := &member{
@@ -88,13 +92,17 @@ func startCluster(t *testing.T, transport transport, g geography) *cluster {
 			jobHost:  c.addHost(jobRole),
 		}
 		c.members = append(c.members, m)
-		addresses[m.hostname()] = m.ip
+		addresses[m.hostname()] = []netip.Addr{m.ip}
+		addresses[sharedName] = append(addresses[sharedName], m.ip)
 		list = append(list, name+"="+m.hostname())
 	}
 	for _, server := range c.nameServers {
 		server.serveDNS(addresses)
 	}
 	c.operator.run(fmt.Sprintf("%q cluster init %q --members %s", lkactor, c.dir, strings.Join(list, ",")), "")
+	if transport == oneName {
+		c.certifySharedName()
+	}
 	c.apiKey = strings.TrimSpace(c.readFile("admin/api.key"))
 
 	for _, m := range c.members {
@@ -111,6 +119,15 @@ func startCluster(t *testing.T, transport transport, g geography) *cluster {
 	}
 	c.awaitReady(c.members...)
 	return c
+}
+
+// certifySharedName gives all members a server certificate for sharedName, from a new CA.
+func (c *cluster) certifySharedName() {
+	c.operator.run(fmt.Sprintf("%q cluster init %q --members a=%s", lkactor, c.dir+"/shared", sharedName), "")
+	c.operator.run(fmt.Sprintf("cd %q && cp shared/admin/ca.pem admin", c.dir), "")
+	for _, m := range c.members {
+		c.operator.run(fmt.Sprintf("cd %q && cp shared/a/server.* %s", c.dir, m.name), "")
+	}
 }
 
 func (c *cluster) readFile(name string) string {
@@ -192,8 +209,11 @@ func (c *cluster) leader() *member {
 // clientEnv returns the environment for commands and jobs.
 func (c *cluster) clientEnv() []string {
 	env := []string{"LKACTOR_API_KEY_FILE=" + filepath.Join(c.dir, "admin/api.key")}
-	if c.transport == withTLS {
+	if c.transport != plain {
 		env = append(env, "LKACTOR_CA="+filepath.Join(c.dir, "admin/ca.pem"))
+	}
+	if c.transport == oneName {
+		return append(env, "LKACTOR_SERVER="+sharedName+clientPort)
 	}
 	var endpoints []string
 	for _, m := range c.members {

@@ -11,7 +11,7 @@ import (
 )
 
 // serveDNS makes h a name server for the given IPv4 addresses, until the end of the test.
-func (h *host) serveDNS(addresses map[string]netip.Addr) {
+func (h *host) serveDNS(addresses map[string][]netip.Addr) {
 	var socket net.PacketConn
 	check(h.t, h.do(func() (err error) {
 		socket, err = net.ListenPacket("udp4", h.ip.String()+":53")
@@ -37,21 +37,23 @@ func (h *host) serveDNS(addresses map[string]netip.Addr) {
 	}()
 }
 
-func answer(query dnsmessage.Message, addresses map[string]netip.Addr) *dnsmessage.Message {
+func answer(query dnsmessage.Message, addresses map[string][]netip.Addr) *dnsmessage.Message {
 	response := &dnsmessage.Message{
 		Header:    dnsmessage.Header{ID: query.ID, Response: true, Authoritative: true, RecursionAvailable: true},
 		Questions: query.Questions,
 	}
 	question := query.Questions[0]
-	ip, found := addresses[strings.TrimSuffix(question.Name.String(), ".")]
+	ips, found := addresses[strings.TrimSuffix(question.Name.String(), ".")]
 	switch {
 	case !found:
 		response.RCode = dnsmessage.RCodeNameError
 	case question.Type == dnsmessage.TypeA:
-		response.Answers = []dnsmessage.Resource{{
-			Header: dnsmessage.ResourceHeader{Name: question.Name, Class: question.Class},
-			Body:   &dnsmessage.AResource{A: ip.As4()},
-		}}
+		for _, ip := range ips {
+			response.Answers = append(response.Answers, dnsmessage.Resource{
+				Header: dnsmessage.ResourceHeader{Name: question.Name, Class: question.Class},
+				Body:   &dnsmessage.AResource{A: ip.As4()},
+			})
+		}
 	}
 	return response
 }

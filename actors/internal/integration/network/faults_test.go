@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -52,6 +53,37 @@ func TestDNSOutage(t *testing.T) {
 		c.awaitReady(leader)
 		c.wantSurvival(restarted, 0)
 	})
+}
+
+// Jobs know one name with the addresses of all members, as with a headless Service. The follower with
+// the first address fails, but still accepts connections.
+func TestOneNameForAllMembers(t *testing.T) {
+	t.Parallel()
+	kinds := []kind{goKind, runKind("run")}
+	for name, fault := range map[string]func(*cluster, *member){
+		"frozen": func(c *cluster, m *member) { check(c.t, m.cmd.Process.Signal(syscall.SIGSTOP)) },
+		"cut off": func(c *cluster, m *member) {
+			c.setFault(func(p packet) bool {
+				return p.from.role == memberRole && p.to.role == memberRole && (p.from == m.host || p.to == m.host)
+			})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := startCluster(t, oneName, geography{})
+			first := c.members[0]
+			for c.leader() == first {
+				c.restart(first)
+				c.awaitReady(first)
+			}
+			c.startJobs(kinds)
+			fault(c, first)
+			failed := time.Now()
+			c.startEach(kinds, first.jobHost)
+			c.awaitJobs()
+			c.wantSurvival(failed, 0)
+		})
+	}
 }
 
 // Every connection of a job goes silent, as after a firewall's restart. New connections work, but

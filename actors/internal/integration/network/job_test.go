@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -185,6 +186,9 @@ func (c *cluster) wantSurvival(lastFault time.Time, maxLost int) {
 	lost := c.finishJobs()
 	var counts []string
 	for _, kind := range allKinds {
+		if !slices.ContainsFunc(c.jobs, func(j *job) bool { return j.kind == kind.name }) {
+			continue
+		}
 		jobs := lost[kind.name]
 		counts = append(counts, fmt.Sprintf("%d %s", len(jobs), kind.name))
 		if len(jobs) > maxLost {
@@ -194,5 +198,5 @@ func (c *cluster) wantSurvival(lastFault time.Time, maxLost int) {
 			c.t.Logf("the first %s job that was lost: %v\n%s", kind.name, jobs[0].err, &jobs[0].output)
 		}
 	}
-	c.t.Logf("lost %s, of %d jobs each", strings.Join(counts, ", "), len(c.jobs)/len(allKinds))
+	c.t.Logf("lost %s, of %d jobs each", strings.Join(counts, ", "), len(c.jobs)/len(counts))
 }

@@ -1,0 +1,54 @@
+package resolve
+
+import (
+	"context"
+	"net"
+	"slices"
+	"strings"
+)
+
+// Servers returns for how many servers a "host:port" address is known to stand, which is at least 1.
+// It starts no lookup. A server can have an IPv4 and an IPv6 address, so the larger family counts.
+func (d *Dialer) Servers(address string) int {
+	host, _ := hostName(address)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	l := d.lookups[host]
+	if l == nil {
+		return 1
+	}
+	preferred, other := splitFamilies(l.candidates())
+	return max(1, len(preferred), len(other))
+}
+
+// DialServer is like Dial, but begins with server n, modulo their number. The numbering does not
+// depend on the order of the DNS answer. n must not be negative.
+func (d *Dialer) DialServer(ctx context.Context, address string, n int) (net.Conn, error) {
+	return d.dial(ctx, address, func(ips []string) (ordered []string) {
+		preferred, other := splitFamilies(ips)
+		servers := max(len(preferred), len(other))
+		for i := range servers {
+			server := (n + i) % servers
+			if server < len(preferred) {
+				ordered = append(ordered, preferred[server])
+			}
+			if server < len(other) {
+				ordered = append(ordered, other[server])
+			}
+		}
+		return ordered
+	})
+}
+
+// splitFamilies returns the addresses with the IP version of the first one, and the others. Both
+// lists are sorted and have no duplicates.
+func splitFamilies(ips []string) (preferred, other []string) {
+	for _, ip := range slices.Compact(slices.Sorted(slices.Values(ips))) {
+		if strings.Contains(ip, ":") == strings.Contains(ips[0], ":") {
+			preferred = append(preferred, ip)
+		} else {
+			other = append(other, ip)
+		}
+	}
+	return preferred, other
+}
