@@ -171,8 +171,8 @@ func start(system *actor.ActorSystem, config Config) (*Engine, error) {
 	return e, nil
 }
 
-// journal returns the backend of c.Journal, or nil for an in-memory engine. It rejects a journal that
-// was never opened, because running in memory instead would repeat tokens.
+// journal returns the backend of c.Journal, or nil for an in-memory engine. It rejects a journal
+// that was never opened, because running in memory instead would repeat tokens.
 func (c Config) journal() (sequencer.Journal, error) {
 	if c.Journal == nil {
 		return nil, nil

@@ -95,8 +95,8 @@ func (c *Client) close() error {
 }
 
 // Do sends a request of the protocol for which the Client has no method, such as a KeepAlive for a
-// detached session. It retries like the other methods, and returns a rejection as an error. It keeps
-// nothing alive that the request creates. The caller must not modify req afterwards.
+// detached session. It retries like the other methods, and returns a rejection as an error. It
+// keeps nothing alive that the request creates. The caller must not modify req afterwards.
 func (c *Client) Do(ctx context.Context, req *Request) (*Response, error) {
 	return c.transport.Do(ctx, req)
 }

@@ -121,8 +121,9 @@ func (c *Call) FailOverWithin(d time.Duration) {
 // RetryAfter returns how long the first attempt runs alone, unless it is parked.
 func (c *Call) RetryAfter() time.Duration { return c.retryAfter }
 
-// Err returns the error with which the attempts have ended the call, such as a rejection. Unlike the
-// error of Run, it is nil for a call that was canceled. It must be called after Run has returned.
+// Err returns the error with which the attempts have ended the call, such as a rejection. Unlike
+// the error of Run, it is nil for a call that was canceled. It must be called after Run has
+// returned.
 func (c *Call) Err() error { return c.err }
 
 // Run returns the first response, or an error if the request was rejected or ctx is done.

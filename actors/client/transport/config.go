@@ -57,8 +57,8 @@ func (cfg Config) proxy(endpoint string) *url.URL {
 	return proxy
 }
 
-// reloaded returns cfg with the credentials from cfg.Reload. They can only be added or replaced, and
-// no other TLS setting is taken over, so that a faulty Reload cannot weaken a connection.
+// reloaded returns cfg with the credentials from cfg.Reload. They can only be added or replaced,
+// and no other TLS setting is taken over, so that a faulty Reload cannot weaken a connection.
 func (cfg Config) reloaded() (Config, error) {
 	fresh, apiKey, err := cfg.Reload()
 	switch {

@@ -45,7 +45,8 @@ func (n *network) newRace() *race {
 	return r
 }
 
-// minority returns how many members of the cluster can fail, but at least 1. The caller must hold mu.
+// minority returns how many members of the cluster can fail, but at least 1. The caller must hold
+// mu.
 func (n *network) minority() int { return max(1, (len(n.endpoints)-1)/2) }
 
 // routeAt returns the route at a position in the order of a race. That is the order of the ring,

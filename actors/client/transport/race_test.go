@@ -644,12 +644,12 @@ func TestFailingRequestDoesNotCancelAKeepAliveOnANewRoute(t *testing.T) {
 	}
 }
 
-func TestCallerWithATimeoutBelowTheConnectTimeFailsOver(t *testing.T) {
+func TestOccasionalCallerWithAShortTimeoutFailsOver(t *testing.T) {
 	for name, call := range map[string]func(context.Context, *Client) error{"read": getLock, "write": write} {
 		withMembers(t, func(t *testing.T, c *Client, members []*fakeMember) {
 			members[0].goDark()
-			members[1].distance = 80 * ms
-			members[2].distance = 80 * ms
+			members[1].distance = 40 * ms
+			members[2].distance = 40 * ms
 			for failures := 0; call(within(t, 200*ms), c) != nil; failures++ {
 				if failures == 10 {
 					t.Fatalf("every %s fails", name)

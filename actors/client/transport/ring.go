@@ -19,8 +19,8 @@ const (
 )
 
 // An endpoint is one of the servers behind an entry of Config.Endpoints. It has a number instead of
-// an IP address, so that it stays valid when members move, and can be dialed before the first lookup
-// has finished.
+// an IP address, so that it stays valid when members move, and can be dialed before the first
+// lookup has finished.
 type endpoint struct {
 	address string // "host:port"
 	server  int    // see resolve.Dialer.DialServer

@@ -7,8 +7,9 @@ import (
 	"strings"
 )
 
-// Servers returns for how many servers a "host:port" address is known to stand, which is at least 1.
-// It starts no lookup. A server can have an IPv4 and an IPv6 address, so the larger family counts.
+// Servers returns for how many servers a "host:port" address is known to stand, which is at least
+// 1. It starts no lookup. A server can have an IPv4 and an IPv6 address, so the larger family
+// counts.
 func (d *Dialer) Servers(address string) int {
 	host, _ := hostName(address)
 	d.mu.Lock()

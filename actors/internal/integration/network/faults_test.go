@@ -55,8 +55,8 @@ func TestDNSOutage(t *testing.T) {
 	})
 }
 
-// Jobs know one name with the addresses of all members, as with a headless Service. The follower with
-// the first address fails, but still accepts connections.
+// Jobs know one name with the addresses of all members, as with a headless Service. The follower
+// with the first address fails, but still accepts connections.
 func TestOneNameForAllMembers(t *testing.T) {
 	t.Parallel()
 	kinds := []kind{goKind, runKind("run")}
