@@ -55,7 +55,7 @@ func TestClusterMaintenance(t *testing.T) {
 	c.startMembers(next, "c")
 	c.await("lkactor cluster replace c "+c.peers["c"], `\nc +\S+ +follower`)
 	c.awaitHealthy()
-	c.run("lkactor why kept-1", 0, "kept-1 is held by job-1 ")
+	c.run("lkactor why kept-1", 0, "kept-1 is held by job-1@")
 	stop()
 
 	c.run("lkactor run --lock last -- true", 0, "")
