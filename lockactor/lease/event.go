@@ -33,6 +33,7 @@ const (
 	CauseSessionClosed                   // N3
 	CauseReplaced                        // N13
 	CauseDone                            // N14
+	CauseYielded                         // N15
 )
 
 var causeNames = [...]string{
@@ -45,6 +46,7 @@ var causeNames = [...]string{
 	CauseSessionClosed:  "session closed",
 	CauseReplaced:       "replaced",
 	CauseDone:           "done",
+	CauseYielded:        "yielded",
 }
 
 // String returns a short description such as "session expired".

@@ -141,7 +141,7 @@ func (m *Machine) acquire(req *pb.AcquireRequest) *pb.Response {
 			// The event has the lease, so the most common response needs no further message.
 			return granted(m.viewAt(m.now), &response.Events[0].Entry)
 		}
-		if !response.OK {
+		if !response.OK && !req.WillWait {
 			m.reportRefusal(l)
 		}
 		m.breakCycles(c)
@@ -213,6 +213,8 @@ func (m *Machine) release(req *pb.ReleaseRequest) *pb.Response {
 	cause := lease.CauseReleased
 	if req.Expired {
 		cause = lease.CauseExpired
+	} else if req.Yielded {
+		cause = lease.CauseYielded
 	}
 	response := m.releaseLock(req.Lock, lockactor.Release{
 		Client:      c.info,
@@ -220,7 +222,8 @@ func (m *Machine) release(req *pb.ReleaseRequest) *pb.Response {
 		Cause:       cause,
 		SkipMinHold: req.SkipMinHold,
 	})
-	return &pb.Response{Result: &pb.Response_Release{Release: &pb.ReleaseResponse{Released: response.OK}}}
+	resp := &pb.ReleaseResponse{Released: response.OK, Revoked: response.OK && response.Events[0].Revoked}
+	return &pb.Response{Result: &pb.Response_Release{Release: resp}}
 }
 
 func (m *Machine) revoke(req *pb.RevokeRequest) *pb.Response {

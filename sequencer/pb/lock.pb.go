@@ -438,7 +438,13 @@ type AcquireRequest struct {
 	Latest int64 `protobuf:"varint,11,opt,name=latest,proto3" json:"latest,omitempty"`
 	// Return DONE instead of a lease if MarkDone has recorded this value for the lock: 1 to 64 bytes
 	// without control characters. Exclusive mode only (N14).
-	Once          string `protobuf:"bytes,12,opt,name=once,proto3" json:"once,omitempty"`
+	Once string `protobuf:"bytes,12,opt,name=once,proto3" json:"once,omitempty"`
+	// With no_wait: the job will wait for the lock if it is busy, so LOCKED is not a refusal in the
+	// history or the metrics. A retry may change it (N15).
+	WillWait bool `protobuf:"varint,13,opt,name=will_wait,json=willWait,proto3" json:"will_wait,omitempty"`
+	// How long the job has already waited before this request. It counts toward the wait that tools
+	// and metrics report, and never affects a queue. A retry's value is ignored (N15).
+	Waited        *durationpb.Duration `protobuf:"bytes,14,opt,name=waited,proto3" json:"waited,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -555,6 +561,20 @@ func (x *AcquireRequest) GetOnce() string {
 		return x.Once
 	}
 	return ""
+}
+
+func (x *AcquireRequest) GetWillWait() bool {
+	if x != nil {
+		return x.WillWait
+	}
+	return false
+}
+
+func (x *AcquireRequest) GetWaited() *durationpb.Duration {
+	if x != nil {
+		return x.Waited
+	}
+	return nil
 }
 
 type AcquireResponse struct {
@@ -902,7 +922,10 @@ type ReleaseRequest struct {
 	SkipMinHold bool `protobuf:"varint,4,opt,name=skip_min_hold,json=skipMinHold,proto3" json:"skip_min_hold,omitempty"`
 	// The client has given up the lease because it could not extend it in time. The event gets
 	// CAUSE_EXPIRED, and nothing else differs (N7).
-	Expired       bool `protobuf:"varint,5,opt,name=expired,proto3" json:"expired,omitempty"`
+	Expired bool `protobuf:"varint,5,opt,name=expired,proto3" json:"expired,omitempty"`
+	// The job has not used the lease, and will acquire the lock again. The event gets CAUSE_YIELDED,
+	// unless expired is set. Set skip_min_hold too (N15).
+	Yielded       bool `protobuf:"varint,6,opt,name=yielded,proto3" json:"yielded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -972,10 +995,19 @@ func (x *ReleaseRequest) GetExpired() bool {
 	return false
 }
 
+func (x *ReleaseRequest) GetYielded() bool {
+	if x != nil {
+		return x.Yielded
+	}
+	return false
+}
+
 type ReleaseResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// False if the session did not hold the lease, possibly because of a duplicate of this request.
-	Released      bool `protobuf:"varint,1,opt,name=released,proto3" json:"released,omitempty"`
+	Released bool `protobuf:"varint,1,opt,name=released,proto3" json:"released,omitempty"`
+	// The lease that this request has ended had been revoked (N15).
+	Revoked       bool `protobuf:"varint,2,opt,name=revoked,proto3" json:"revoked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1013,6 +1045,13 @@ func (*ReleaseResponse) Descriptor() ([]byte, []int) {
 func (x *ReleaseResponse) GetReleased() bool {
 	if x != nil {
 		return x.Released
+	}
+	return false
+}
+
+func (x *ReleaseResponse) GetRevoked() bool {
+	if x != nil {
+		return x.Revoked
 	}
 	return false
 }
@@ -4176,7 +4215,7 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\aexpired\x18\x02 \x01(\bR\aexpired\"Y\n" +
 	"\x14CloseSessionResponse\x12\x16\n" +
 	"\x06closed\x18\x01 \x01(\bR\x06closed\x12)\n" +
-	"\x06leases\x18\x02 \x03(\v2\x11.lkactor.v1.LeaseR\x06leases\"\x94\x03\n" +
+	"\x06leases\x18\x02 \x03(\v2\x11.lkactor.v1.LeaseR\x06leases\"\xe4\x03\n" +
 	"\x0eAcquireRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x10\n" +
@@ -4191,7 +4230,9 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\fpoll_timeout\x18\n" +
 	" \x01(\v2\x19.google.protobuf.DurationR\vpollTimeout\x12\x16\n" +
 	"\x06latest\x18\v \x01(\x03R\x06latest\x12\x12\n" +
-	"\x04once\x18\f \x01(\tR\x04once\"\x9a\x03\n" +
+	"\x04once\x18\f \x01(\tR\x04once\x12\x1b\n" +
+	"\twill_wait\x18\r \x01(\bR\bwillWait\x121\n" +
+	"\x06waited\x18\x0e \x01(\v2\x19.google.protobuf.DurationR\x06waited\"\x9a\x03\n" +
 	"\x0fAcquireResponse\x121\n" +
 	"\x06status\x18\x01 \x01(\x0e2\x19.lkactor.v1.AcquireStatusR\x06status\x12'\n" +
 	"\x05lease\x18\x02 \x01(\v2\x11.lkactor.v1.LeaseR\x05lease\x12\x1a\n" +
@@ -4217,16 +4258,18 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\x05token\x18\x03 \x01(\x03R\x05token\x12+\n" +
 	"\x03ttl\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\"8\n" +
 	"\rRenewResponse\x12'\n" +
-	"\x05lease\x18\x01 \x01(\v2\x11.lkactor.v1.LeaseR\x05lease\"\x97\x01\n" +
+	"\x05lease\x18\x01 \x01(\v2\x11.lkactor.v1.LeaseR\x05lease\"\xb1\x01\n" +
 	"\x0eReleaseRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x12\n" +
 	"\x04lock\x18\x02 \x01(\tR\x04lock\x12\x14\n" +
 	"\x05token\x18\x03 \x01(\x03R\x05token\x12\"\n" +
 	"\rskip_min_hold\x18\x04 \x01(\bR\vskipMinHold\x12\x18\n" +
-	"\aexpired\x18\x05 \x01(\bR\aexpired\"-\n" +
+	"\aexpired\x18\x05 \x01(\bR\aexpired\x12\x18\n" +
+	"\ayielded\x18\x06 \x01(\bR\ayielded\"G\n" +
 	"\x0fReleaseResponse\x12\x1a\n" +
-	"\breleased\x18\x01 \x01(\bR\breleased\"O\n" +
+	"\breleased\x18\x01 \x01(\bR\breleased\x12\x18\n" +
+	"\arevoked\x18\x02 \x01(\bR\arevoked\"O\n" +
 	"\x0fMarkDoneRequest\x12\x12\n" +
 	"\x04lock\x18\x01 \x01(\tR\x04lock\x12\x12\n" +
 	"\x04once\x18\x02 \x01(\tR\x04once\x12\x14\n" +
@@ -4588,148 +4631,149 @@ var file_lkactor_v1_lock_proto_depIdxs = []int32{
 	56,  // 7: lkactor.v1.AcquireRequest.ttl:type_name -> google.protobuf.Duration
 	56,  // 8: lkactor.v1.AcquireRequest.min_hold:type_name -> google.protobuf.Duration
 	56,  // 9: lkactor.v1.AcquireRequest.poll_timeout:type_name -> google.protobuf.Duration
-	58,  // 10: lkactor.v1.AcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
-	57,  // 11: lkactor.v1.AcquireResponse.lease:type_name -> lkactor.v1.Lease
-	60,  // 12: lkactor.v1.AcquireResponse.holders:type_name -> lkactor.v1.Holder
-	61,  // 13: lkactor.v1.AcquireResponse.min_hold:type_name -> lkactor.v1.MinHold
-	62,  // 14: lkactor.v1.AcquireResponse.cycle:type_name -> lkactor.v1.WaitEdge
-	58,  // 15: lkactor.v1.CancelAcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
-	56,  // 16: lkactor.v1.RenewRequest.ttl:type_name -> google.protobuf.Duration
-	57,  // 17: lkactor.v1.RenewResponse.lease:type_name -> lkactor.v1.Lease
-	63,  // 18: lkactor.v1.GetLockResponse.lock:type_name -> lkactor.v1.Lock
-	64,  // 19: lkactor.v1.GetLockResponse.timeline:type_name -> lkactor.v1.Interval
-	65,  // 20: lkactor.v1.GetSessionResponse.session:type_name -> lkactor.v1.Session
-	63,  // 21: lkactor.v1.GetSessionResponse.contended:type_name -> lkactor.v1.Lock
-	49,  // 22: lkactor.v1.GetSessionResponse.blocked:type_name -> lkactor.v1.GetSessionResponse.Blocked
-	63,  // 23: lkactor.v1.ListLocksResponse.locks:type_name -> lkactor.v1.Lock
-	0,   // 24: lkactor.v1.ListSessionsRequest.state:type_name -> lkactor.v1.ListSessionsRequest.State
-	65,  // 25: lkactor.v1.ListSessionsResponse.sessions:type_name -> lkactor.v1.Session
-	50,  // 26: lkactor.v1.GetWaitChainResponse.links:type_name -> lkactor.v1.GetWaitChainResponse.Link
-	56,  // 27: lkactor.v1.ListEventsRequest.poll_timeout:type_name -> google.protobuf.Duration
-	66,  // 28: lkactor.v1.ListEventsResponse.events:type_name -> lkactor.v1.Event
-	66,  // 29: lkactor.v1.ListProblemsResponse.deadlocks:type_name -> lkactor.v1.Event
-	66,  // 30: lkactor.v1.ListProblemsResponse.expiries:type_name -> lkactor.v1.Event
-	66,  // 31: lkactor.v1.ListProblemsResponse.rejected_writes:type_name -> lkactor.v1.Event
-	37,  // 32: lkactor.v1.ListProblemsResponse.refusing_leases:type_name -> lkactor.v1.RefusingLease
-	66,  // 33: lkactor.v1.ListProblemsResponse.revocations:type_name -> lkactor.v1.Event
-	67,  // 34: lkactor.v1.RefusingLease.session:type_name -> lkactor.v1.SessionInfo
-	56,  // 35: lkactor.v1.RefusingLease.held_for:type_name -> google.protobuf.Duration
-	56,  // 36: lkactor.v1.RefusingLease.refused_ago:type_name -> google.protobuf.Duration
-	51,  // 37: lkactor.v1.GetStatsResponse.totals:type_name -> lkactor.v1.GetStatsResponse.Totals
-	52,  // 38: lkactor.v1.GetStatsResponse.samples:type_name -> lkactor.v1.GetStatsResponse.Sample
-	56,  // 39: lkactor.v1.GetStatsResponse.sample_period:type_name -> google.protobuf.Duration
-	53,  // 40: lkactor.v1.GetStatsResponse.blockers:type_name -> lkactor.v1.GetStatsResponse.Blocker
-	53,  // 41: lkactor.v1.GetStatsResponse.roots:type_name -> lkactor.v1.GetStatsResponse.Blocker
-	54,  // 42: lkactor.v1.GetUserResponse.roles:type_name -> lkactor.v1.GetUserResponse.RolesEntry
-	56,  // 43: lkactor.v1.GetUserResponse.max_ttl:type_name -> google.protobuf.Duration
-	66,  // 44: lkactor.v1.WatchResponse.events:type_name -> lkactor.v1.Event
-	46,  // 45: lkactor.v1.BatchRequest.requests:type_name -> lkactor.v1.Request
-	55,  // 46: lkactor.v1.BatchResponse.items:type_name -> lkactor.v1.BatchResponse.Item
-	1,   // 47: lkactor.v1.Request.open_session:type_name -> lkactor.v1.OpenSessionRequest
-	3,   // 48: lkactor.v1.Request.keep_alive:type_name -> lkactor.v1.KeepAliveRequest
-	5,   // 49: lkactor.v1.Request.close_session:type_name -> lkactor.v1.CloseSessionRequest
-	7,   // 50: lkactor.v1.Request.acquire:type_name -> lkactor.v1.AcquireRequest
-	9,   // 51: lkactor.v1.Request.cancel_acquire:type_name -> lkactor.v1.CancelAcquireRequest
-	11,  // 52: lkactor.v1.Request.renew:type_name -> lkactor.v1.RenewRequest
-	13,  // 53: lkactor.v1.Request.release:type_name -> lkactor.v1.ReleaseRequest
-	17,  // 54: lkactor.v1.Request.write:type_name -> lkactor.v1.WriteRequest
-	19,  // 55: lkactor.v1.Request.delete:type_name -> lkactor.v1.DeleteRequest
-	68,  // 56: lkactor.v1.Request.revoke:type_name -> lkactor.v1.RevokeRequest
-	69,  // 57: lkactor.v1.Request.revoke_session:type_name -> lkactor.v1.RevokeSessionRequest
-	21,  // 58: lkactor.v1.Request.read:type_name -> lkactor.v1.ReadRequest
-	23,  // 59: lkactor.v1.Request.get_lock:type_name -> lkactor.v1.GetLockRequest
-	25,  // 60: lkactor.v1.Request.get_session:type_name -> lkactor.v1.GetSessionRequest
-	27,  // 61: lkactor.v1.Request.list_locks:type_name -> lkactor.v1.ListLocksRequest
-	29,  // 62: lkactor.v1.Request.list_sessions:type_name -> lkactor.v1.ListSessionsRequest
-	31,  // 63: lkactor.v1.Request.get_wait_chain:type_name -> lkactor.v1.GetWaitChainRequest
-	33,  // 64: lkactor.v1.Request.list_events:type_name -> lkactor.v1.ListEventsRequest
-	35,  // 65: lkactor.v1.Request.list_problems:type_name -> lkactor.v1.ListProblemsRequest
-	38,  // 66: lkactor.v1.Request.get_stats:type_name -> lkactor.v1.GetStatsRequest
-	15,  // 67: lkactor.v1.Request.mark_done:type_name -> lkactor.v1.MarkDoneRequest
-	70,  // 68: lkactor.v1.Response.error:type_name -> lkactor.v1.Error
-	2,   // 69: lkactor.v1.Response.open_session:type_name -> lkactor.v1.OpenSessionResponse
-	4,   // 70: lkactor.v1.Response.keep_alive:type_name -> lkactor.v1.KeepAliveResponse
-	6,   // 71: lkactor.v1.Response.close_session:type_name -> lkactor.v1.CloseSessionResponse
-	8,   // 72: lkactor.v1.Response.acquire:type_name -> lkactor.v1.AcquireResponse
-	10,  // 73: lkactor.v1.Response.cancel_acquire:type_name -> lkactor.v1.CancelAcquireResponse
-	12,  // 74: lkactor.v1.Response.renew:type_name -> lkactor.v1.RenewResponse
-	14,  // 75: lkactor.v1.Response.release:type_name -> lkactor.v1.ReleaseResponse
-	18,  // 76: lkactor.v1.Response.write:type_name -> lkactor.v1.WriteResponse
-	20,  // 77: lkactor.v1.Response.delete:type_name -> lkactor.v1.DeleteResponse
-	71,  // 78: lkactor.v1.Response.revoke:type_name -> lkactor.v1.RevokeResponse
-	72,  // 79: lkactor.v1.Response.revoke_session:type_name -> lkactor.v1.RevokeSessionResponse
-	22,  // 80: lkactor.v1.Response.read:type_name -> lkactor.v1.ReadResponse
-	24,  // 81: lkactor.v1.Response.get_lock:type_name -> lkactor.v1.GetLockResponse
-	26,  // 82: lkactor.v1.Response.get_session:type_name -> lkactor.v1.GetSessionResponse
-	28,  // 83: lkactor.v1.Response.list_locks:type_name -> lkactor.v1.ListLocksResponse
-	30,  // 84: lkactor.v1.Response.list_sessions:type_name -> lkactor.v1.ListSessionsResponse
-	32,  // 85: lkactor.v1.Response.get_wait_chain:type_name -> lkactor.v1.GetWaitChainResponse
-	34,  // 86: lkactor.v1.Response.list_events:type_name -> lkactor.v1.ListEventsResponse
-	36,  // 87: lkactor.v1.Response.list_problems:type_name -> lkactor.v1.ListProblemsResponse
-	39,  // 88: lkactor.v1.Response.get_stats:type_name -> lkactor.v1.GetStatsResponse
-	16,  // 89: lkactor.v1.Response.mark_done:type_name -> lkactor.v1.MarkDoneResponse
-	73,  // 90: lkactor.v1.GetSessionResponse.Blocked.waiter:type_name -> lkactor.v1.Waiter
-	67,  // 91: lkactor.v1.GetSessionResponse.Blocked.holder:type_name -> lkactor.v1.SessionInfo
-	73,  // 92: lkactor.v1.GetWaitChainResponse.Link.waiter:type_name -> lkactor.v1.Waiter
-	63,  // 93: lkactor.v1.GetWaitChainResponse.Link.lock:type_name -> lkactor.v1.Lock
-	56,  // 94: lkactor.v1.GetStatsResponse.Totals.longest_wait:type_name -> google.protobuf.Duration
-	56,  // 95: lkactor.v1.GetStatsResponse.Sample.mean_wait:type_name -> google.protobuf.Duration
-	56,  // 96: lkactor.v1.GetStatsResponse.Sample.max_wait:type_name -> google.protobuf.Duration
-	60,  // 97: lkactor.v1.GetStatsResponse.Blocker.holder:type_name -> lkactor.v1.Holder
-	56,  // 98: lkactor.v1.GetStatsResponse.Blocker.longest_wait:type_name -> google.protobuf.Duration
-	67,  // 99: lkactor.v1.GetStatsResponse.Blocker.chain_start:type_name -> lkactor.v1.SessionInfo
-	61,  // 100: lkactor.v1.GetStatsResponse.Blocker.min_hold:type_name -> lkactor.v1.MinHold
-	56,  // 101: lkactor.v1.GetStatsResponse.Blocker.longest_wait_behind:type_name -> google.protobuf.Duration
-	47,  // 102: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
-	1,   // 103: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
-	3,   // 104: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
-	5,   // 105: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
-	7,   // 106: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
-	9,   // 107: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
-	11,  // 108: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
-	13,  // 109: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
-	15,  // 110: lkactor.v1.LockService.MarkDone:input_type -> lkactor.v1.MarkDoneRequest
-	17,  // 111: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
-	19,  // 112: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
-	21,  // 113: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
-	23,  // 114: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
-	25,  // 115: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
-	27,  // 116: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
-	29,  // 117: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
-	31,  // 118: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
-	33,  // 119: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
-	35,  // 120: lkactor.v1.LockService.ListProblems:input_type -> lkactor.v1.ListProblemsRequest
-	38,  // 121: lkactor.v1.LockService.GetStats:input_type -> lkactor.v1.GetStatsRequest
-	40,  // 122: lkactor.v1.LockService.GetUser:input_type -> lkactor.v1.GetUserRequest
-	42,  // 123: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
-	44,  // 124: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
-	2,   // 125: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
-	4,   // 126: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
-	6,   // 127: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
-	8,   // 128: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
-	10,  // 129: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
-	12,  // 130: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
-	14,  // 131: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
-	16,  // 132: lkactor.v1.LockService.MarkDone:output_type -> lkactor.v1.MarkDoneResponse
-	18,  // 133: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
-	20,  // 134: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
-	22,  // 135: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
-	24,  // 136: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
-	26,  // 137: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
-	28,  // 138: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
-	30,  // 139: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
-	32,  // 140: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
-	34,  // 141: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
-	36,  // 142: lkactor.v1.LockService.ListProblems:output_type -> lkactor.v1.ListProblemsResponse
-	39,  // 143: lkactor.v1.LockService.GetStats:output_type -> lkactor.v1.GetStatsResponse
-	41,  // 144: lkactor.v1.LockService.GetUser:output_type -> lkactor.v1.GetUserResponse
-	43,  // 145: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
-	45,  // 146: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
-	125, // [125:147] is the sub-list for method output_type
-	103, // [103:125] is the sub-list for method input_type
-	103, // [103:103] is the sub-list for extension type_name
-	103, // [103:103] is the sub-list for extension extendee
-	0,   // [0:103] is the sub-list for field type_name
+	56,  // 10: lkactor.v1.AcquireRequest.waited:type_name -> google.protobuf.Duration
+	58,  // 11: lkactor.v1.AcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
+	57,  // 12: lkactor.v1.AcquireResponse.lease:type_name -> lkactor.v1.Lease
+	60,  // 13: lkactor.v1.AcquireResponse.holders:type_name -> lkactor.v1.Holder
+	61,  // 14: lkactor.v1.AcquireResponse.min_hold:type_name -> lkactor.v1.MinHold
+	62,  // 15: lkactor.v1.AcquireResponse.cycle:type_name -> lkactor.v1.WaitEdge
+	58,  // 16: lkactor.v1.CancelAcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
+	56,  // 17: lkactor.v1.RenewRequest.ttl:type_name -> google.protobuf.Duration
+	57,  // 18: lkactor.v1.RenewResponse.lease:type_name -> lkactor.v1.Lease
+	63,  // 19: lkactor.v1.GetLockResponse.lock:type_name -> lkactor.v1.Lock
+	64,  // 20: lkactor.v1.GetLockResponse.timeline:type_name -> lkactor.v1.Interval
+	65,  // 21: lkactor.v1.GetSessionResponse.session:type_name -> lkactor.v1.Session
+	63,  // 22: lkactor.v1.GetSessionResponse.contended:type_name -> lkactor.v1.Lock
+	49,  // 23: lkactor.v1.GetSessionResponse.blocked:type_name -> lkactor.v1.GetSessionResponse.Blocked
+	63,  // 24: lkactor.v1.ListLocksResponse.locks:type_name -> lkactor.v1.Lock
+	0,   // 25: lkactor.v1.ListSessionsRequest.state:type_name -> lkactor.v1.ListSessionsRequest.State
+	65,  // 26: lkactor.v1.ListSessionsResponse.sessions:type_name -> lkactor.v1.Session
+	50,  // 27: lkactor.v1.GetWaitChainResponse.links:type_name -> lkactor.v1.GetWaitChainResponse.Link
+	56,  // 28: lkactor.v1.ListEventsRequest.poll_timeout:type_name -> google.protobuf.Duration
+	66,  // 29: lkactor.v1.ListEventsResponse.events:type_name -> lkactor.v1.Event
+	66,  // 30: lkactor.v1.ListProblemsResponse.deadlocks:type_name -> lkactor.v1.Event
+	66,  // 31: lkactor.v1.ListProblemsResponse.expiries:type_name -> lkactor.v1.Event
+	66,  // 32: lkactor.v1.ListProblemsResponse.rejected_writes:type_name -> lkactor.v1.Event
+	37,  // 33: lkactor.v1.ListProblemsResponse.refusing_leases:type_name -> lkactor.v1.RefusingLease
+	66,  // 34: lkactor.v1.ListProblemsResponse.revocations:type_name -> lkactor.v1.Event
+	67,  // 35: lkactor.v1.RefusingLease.session:type_name -> lkactor.v1.SessionInfo
+	56,  // 36: lkactor.v1.RefusingLease.held_for:type_name -> google.protobuf.Duration
+	56,  // 37: lkactor.v1.RefusingLease.refused_ago:type_name -> google.protobuf.Duration
+	51,  // 38: lkactor.v1.GetStatsResponse.totals:type_name -> lkactor.v1.GetStatsResponse.Totals
+	52,  // 39: lkactor.v1.GetStatsResponse.samples:type_name -> lkactor.v1.GetStatsResponse.Sample
+	56,  // 40: lkactor.v1.GetStatsResponse.sample_period:type_name -> google.protobuf.Duration
+	53,  // 41: lkactor.v1.GetStatsResponse.blockers:type_name -> lkactor.v1.GetStatsResponse.Blocker
+	53,  // 42: lkactor.v1.GetStatsResponse.roots:type_name -> lkactor.v1.GetStatsResponse.Blocker
+	54,  // 43: lkactor.v1.GetUserResponse.roles:type_name -> lkactor.v1.GetUserResponse.RolesEntry
+	56,  // 44: lkactor.v1.GetUserResponse.max_ttl:type_name -> google.protobuf.Duration
+	66,  // 45: lkactor.v1.WatchResponse.events:type_name -> lkactor.v1.Event
+	46,  // 46: lkactor.v1.BatchRequest.requests:type_name -> lkactor.v1.Request
+	55,  // 47: lkactor.v1.BatchResponse.items:type_name -> lkactor.v1.BatchResponse.Item
+	1,   // 48: lkactor.v1.Request.open_session:type_name -> lkactor.v1.OpenSessionRequest
+	3,   // 49: lkactor.v1.Request.keep_alive:type_name -> lkactor.v1.KeepAliveRequest
+	5,   // 50: lkactor.v1.Request.close_session:type_name -> lkactor.v1.CloseSessionRequest
+	7,   // 51: lkactor.v1.Request.acquire:type_name -> lkactor.v1.AcquireRequest
+	9,   // 52: lkactor.v1.Request.cancel_acquire:type_name -> lkactor.v1.CancelAcquireRequest
+	11,  // 53: lkactor.v1.Request.renew:type_name -> lkactor.v1.RenewRequest
+	13,  // 54: lkactor.v1.Request.release:type_name -> lkactor.v1.ReleaseRequest
+	17,  // 55: lkactor.v1.Request.write:type_name -> lkactor.v1.WriteRequest
+	19,  // 56: lkactor.v1.Request.delete:type_name -> lkactor.v1.DeleteRequest
+	68,  // 57: lkactor.v1.Request.revoke:type_name -> lkactor.v1.RevokeRequest
+	69,  // 58: lkactor.v1.Request.revoke_session:type_name -> lkactor.v1.RevokeSessionRequest
+	21,  // 59: lkactor.v1.Request.read:type_name -> lkactor.v1.ReadRequest
+	23,  // 60: lkactor.v1.Request.get_lock:type_name -> lkactor.v1.GetLockRequest
+	25,  // 61: lkactor.v1.Request.get_session:type_name -> lkactor.v1.GetSessionRequest
+	27,  // 62: lkactor.v1.Request.list_locks:type_name -> lkactor.v1.ListLocksRequest
+	29,  // 63: lkactor.v1.Request.list_sessions:type_name -> lkactor.v1.ListSessionsRequest
+	31,  // 64: lkactor.v1.Request.get_wait_chain:type_name -> lkactor.v1.GetWaitChainRequest
+	33,  // 65: lkactor.v1.Request.list_events:type_name -> lkactor.v1.ListEventsRequest
+	35,  // 66: lkactor.v1.Request.list_problems:type_name -> lkactor.v1.ListProblemsRequest
+	38,  // 67: lkactor.v1.Request.get_stats:type_name -> lkactor.v1.GetStatsRequest
+	15,  // 68: lkactor.v1.Request.mark_done:type_name -> lkactor.v1.MarkDoneRequest
+	70,  // 69: lkactor.v1.Response.error:type_name -> lkactor.v1.Error
+	2,   // 70: lkactor.v1.Response.open_session:type_name -> lkactor.v1.OpenSessionResponse
+	4,   // 71: lkactor.v1.Response.keep_alive:type_name -> lkactor.v1.KeepAliveResponse
+	6,   // 72: lkactor.v1.Response.close_session:type_name -> lkactor.v1.CloseSessionResponse
+	8,   // 73: lkactor.v1.Response.acquire:type_name -> lkactor.v1.AcquireResponse
+	10,  // 74: lkactor.v1.Response.cancel_acquire:type_name -> lkactor.v1.CancelAcquireResponse
+	12,  // 75: lkactor.v1.Response.renew:type_name -> lkactor.v1.RenewResponse
+	14,  // 76: lkactor.v1.Response.release:type_name -> lkactor.v1.ReleaseResponse
+	18,  // 77: lkactor.v1.Response.write:type_name -> lkactor.v1.WriteResponse
+	20,  // 78: lkactor.v1.Response.delete:type_name -> lkactor.v1.DeleteResponse
+	71,  // 79: lkactor.v1.Response.revoke:type_name -> lkactor.v1.RevokeResponse
+	72,  // 80: lkactor.v1.Response.revoke_session:type_name -> lkactor.v1.RevokeSessionResponse
+	22,  // 81: lkactor.v1.Response.read:type_name -> lkactor.v1.ReadResponse
+	24,  // 82: lkactor.v1.Response.get_lock:type_name -> lkactor.v1.GetLockResponse
+	26,  // 83: lkactor.v1.Response.get_session:type_name -> lkactor.v1.GetSessionResponse
+	28,  // 84: lkactor.v1.Response.list_locks:type_name -> lkactor.v1.ListLocksResponse
+	30,  // 85: lkactor.v1.Response.list_sessions:type_name -> lkactor.v1.ListSessionsResponse
+	32,  // 86: lkactor.v1.Response.get_wait_chain:type_name -> lkactor.v1.GetWaitChainResponse
+	34,  // 87: lkactor.v1.Response.list_events:type_name -> lkactor.v1.ListEventsResponse
+	36,  // 88: lkactor.v1.Response.list_problems:type_name -> lkactor.v1.ListProblemsResponse
+	39,  // 89: lkactor.v1.Response.get_stats:type_name -> lkactor.v1.GetStatsResponse
+	16,  // 90: lkactor.v1.Response.mark_done:type_name -> lkactor.v1.MarkDoneResponse
+	73,  // 91: lkactor.v1.GetSessionResponse.Blocked.waiter:type_name -> lkactor.v1.Waiter
+	67,  // 92: lkactor.v1.GetSessionResponse.Blocked.holder:type_name -> lkactor.v1.SessionInfo
+	73,  // 93: lkactor.v1.GetWaitChainResponse.Link.waiter:type_name -> lkactor.v1.Waiter
+	63,  // 94: lkactor.v1.GetWaitChainResponse.Link.lock:type_name -> lkactor.v1.Lock
+	56,  // 95: lkactor.v1.GetStatsResponse.Totals.longest_wait:type_name -> google.protobuf.Duration
+	56,  // 96: lkactor.v1.GetStatsResponse.Sample.mean_wait:type_name -> google.protobuf.Duration
+	56,  // 97: lkactor.v1.GetStatsResponse.Sample.max_wait:type_name -> google.protobuf.Duration
+	60,  // 98: lkactor.v1.GetStatsResponse.Blocker.holder:type_name -> lkactor.v1.Holder
+	56,  // 99: lkactor.v1.GetStatsResponse.Blocker.longest_wait:type_name -> google.protobuf.Duration
+	67,  // 100: lkactor.v1.GetStatsResponse.Blocker.chain_start:type_name -> lkactor.v1.SessionInfo
+	61,  // 101: lkactor.v1.GetStatsResponse.Blocker.min_hold:type_name -> lkactor.v1.MinHold
+	56,  // 102: lkactor.v1.GetStatsResponse.Blocker.longest_wait_behind:type_name -> google.protobuf.Duration
+	47,  // 103: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
+	1,   // 104: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
+	3,   // 105: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
+	5,   // 106: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
+	7,   // 107: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
+	9,   // 108: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
+	11,  // 109: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
+	13,  // 110: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
+	15,  // 111: lkactor.v1.LockService.MarkDone:input_type -> lkactor.v1.MarkDoneRequest
+	17,  // 112: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
+	19,  // 113: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
+	21,  // 114: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
+	23,  // 115: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
+	25,  // 116: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
+	27,  // 117: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
+	29,  // 118: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
+	31,  // 119: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
+	33,  // 120: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
+	35,  // 121: lkactor.v1.LockService.ListProblems:input_type -> lkactor.v1.ListProblemsRequest
+	38,  // 122: lkactor.v1.LockService.GetStats:input_type -> lkactor.v1.GetStatsRequest
+	40,  // 123: lkactor.v1.LockService.GetUser:input_type -> lkactor.v1.GetUserRequest
+	42,  // 124: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
+	44,  // 125: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
+	2,   // 126: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
+	4,   // 127: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
+	6,   // 128: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
+	8,   // 129: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
+	10,  // 130: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
+	12,  // 131: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
+	14,  // 132: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
+	16,  // 133: lkactor.v1.LockService.MarkDone:output_type -> lkactor.v1.MarkDoneResponse
+	18,  // 134: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
+	20,  // 135: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
+	22,  // 136: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
+	24,  // 137: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
+	26,  // 138: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
+	28,  // 139: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
+	30,  // 140: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
+	32,  // 141: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
+	34,  // 142: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
+	36,  // 143: lkactor.v1.LockService.ListProblems:output_type -> lkactor.v1.ListProblemsResponse
+	39,  // 144: lkactor.v1.LockService.GetStats:output_type -> lkactor.v1.GetStatsResponse
+	41,  // 145: lkactor.v1.LockService.GetUser:output_type -> lkactor.v1.GetUserResponse
+	43,  // 146: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
+	45,  // 147: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
+	126, // [126:148] is the sub-list for method output_type
+	104, // [104:126] is the sub-list for method input_type
+	104, // [104:104] is the sub-list for extension type_name
+	104, // [104:104] is the sub-list for extension extendee
+	0,   // [0:104] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_lock_proto_init() }
