@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -35,27 +34,91 @@ const maxPoll = 20 * time.Second
 // [ErrReplaced], [ErrSessionNotFound], and [ErrLeaseLost] if the lease was lost before the grant
 // arrived.
 func (s *Session) Acquire(ctx context.Context, lock string, opts ...Option) (*Lease, error) {
-	c := Lock(lock, opts...)
+	return s.acquireOne(ctx, Lock(lock, opts...), s.acquire)
+}
+
+// acquireOne calls acquire for a claim that is not among the Locks of a job.
+func (s *Session) acquireOne(
+	ctx context.Context, c Claim, acquire func(context.Context, *acquisition) (*Lease, error),
+) (*Lease, error) {
 	if err := c.checkWithoutWork(); err != nil {
 		return nil, err
 	}
-	return s.acquire(ctx, c)
+	w := s.client.newWait(s.name)
+	l, err := acquire(ctx, &acquisition{Claim: c, wait: w})
+	if err != nil {
+		return nil, err
+	}
+	w.succeeded(l)
+	return l, nil
 }
 
-func (s *Session) acquire(ctx context.Context, c Claim) (*Lease, error) {
+// An acquisition is one numbered request for a lock, with all its polls.
+type acquisition struct {
+	Claim
+	wait *wait
+	// try makes the request fail instead of waiting, without counting as a refusal (N15).
+	try bool
+	// onStall, if not nil, is called once, when the request has stayed at one position for patience.
+	// An error ends the request.
+	onStall func(context.Context) error
+
+	position uint32    // in the queue, as of the last poll that found it there
+	moved    time.Time // when it was sent, or first found at that position
+}
+
+// request returns the request for a.
+func (a *acquisition) request(sessionID string, seq uint64) *pb.AcquireRequest {
+	req := a.Claim.request(sessionID, seq)
+	if a.try {
+		req.NoWait = true
+		req.WillWait = true
+	} else if a.wait.busyLock != "" {
+		req.Waited = optionalDuration(time.Since(a.wait.start))
+	}
+	return req
+}
+
+// limit shortens the timeout of a poll, so that it returns when there is something to do.
+func (a *acquisition) limit(timeout time.Duration) time.Duration {
+	if a.onStall != nil {
+		timeout = min(timeout, max(0, patience-time.Since(a.moved)))
+	}
+	return a.wait.limit(a.Claim, timeout)
+}
+
+// queued handles a response that has found the request in its queue.
+func (a *acquisition) queued(ctx context.Context, resp *pb.AcquireResponse) error {
+	a.wait.queued(a.Claim, resp)
+	if resp.Position != a.position {
+		a.position = resp.Position
+		a.moved = time.Now()
+	}
+	onStall := a.onStall
+	if onStall == nil || time.Since(a.moved) < patience {
+		return nil
+	}
+	a.onStall = nil
+	return onStall(ctx)
+}
+
+func (s *Session) acquire(ctx context.Context, a *acquisition) (*Lease, error) {
 	if err := s.takeTurn(ctx); err != nil {
-		return nil, &AcquireError{Lock: c.lock, Err: err}
+		return nil, &AcquireError{Lock: a.lock, Err: err}
 	}
 	defer func() { <-s.turn }()
-	defer s.recordWait(time.Now()) // only during the turn, so that concurrent calls count once
+	a.moved = time.Now()
+	defer s.recordWait(a.moved) // only during the turn, so that concurrent calls count once
 
-	wait := &waitReporter{session: s, claim: c, logs: s.client.log.Enabled(ctx, slog.LevelInfo), start: time.Now()}
-	l, last, err := s.awaitGrant(ctx, c, wait)
-	wait.ended(l, last)
+	l, last, err := s.awaitGrant(ctx, a)
 	if err != nil {
-		return nil, &AcquireError{Lock: c.lock, Response: last, Err: err}
+		err = &AcquireError{Lock: a.lock, Response: last, Err: err}
+		last = new(pb.AcquireResponse)
 	}
-	return l, nil
+	if a.position > 0 {
+		a.wait.notify(a.Claim, last)
+	}
+	return l, err
 }
 
 // heldMode returns the mode of the session's lease on lock, or zero if it knows of none.
@@ -91,7 +154,7 @@ func (s *Session) takeTurn(ctx context.Context) error {
 	// Send the pending cleanups again instead of waiting for their background retries, so that the
 	// caller sees errors such as ErrPermissionDenied.
 	for _, req := range s.pendingCleanups() {
-		if err := s.cleanUp(ctx, req); err != nil {
+		if _, err := s.cleanUp(ctx, req); err != nil {
 			<-s.turn
 			return err
 		}
@@ -101,10 +164,8 @@ func (s *Session) takeTurn(ctx context.Context) error {
 
 // awaitGrant polls until the request has a final status (steps 3 and 4). If it stops polling before
 // that, it cancels the request (step 9). It also returns the last response, if any.
-func (s *Session) awaitGrant(
-	ctx context.Context, c Claim, wait *waitReporter,
-) (l *Lease, last *pb.AcquireResponse, err error) {
-	req := c.request(s.id, s.nextSeq())
+func (s *Session) awaitGrant(ctx context.Context, a *acquisition) (l *Lease, last *pb.AcquireResponse, err error) {
+	req := a.request(s.id, s.nextSeq())
 	final := false
 	defer func() {
 		if !final {
@@ -113,11 +174,11 @@ func (s *Session) awaitGrant(
 	}()
 
 	enclosing := s.enclosingSessions(ctx)
-	needsHolders := c.onWait != nil || len(enclosing) > 0
+	needsHolders := a.onWait != nil || len(enclosing) > 0
 	timeout := s.firstPollTimeout(ctx, needsHolders)
 	lateGrants := 0
 	for {
-		r, err := s.sendPoll(ctx, req, wait.limit(timeout))
+		r, err := s.sendPoll(ctx, req, a.limit(timeout))
 		if err != nil {
 			wasQueued := last.GetStatus() == pb.AcquireStatus_ACQUIRE_STATUS_QUEUED
 			if ctx.Err() != nil && wasQueued {
@@ -134,7 +195,9 @@ func (s *Session) awaitGrant(
 				return nil, last, err
 			}
 			enclosing = nil // one check is enough
-			wait.queued(last)
+			if err := a.queued(ctx, last); err != nil {
+				return nil, last, err
+			}
 		case pb.AcquireStatus_ACQUIRE_STATUS_LOCKED:
 			final = true
 			if err := s.client.checkNotNested(ctx, enclosing, req, last); err != nil {

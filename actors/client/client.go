@@ -36,6 +36,7 @@ type Client struct {
 	// keepAlives is a semaphore that limits the keepalives in progress. When the service falls
 	// behind, further sessions wait here in order, instead of timing out in a queue and retrying.
 	keepAlives chan struct{}
+	backlog    *backlog
 
 	closeOnce *closeOnce
 	warnedTTL atomic.Bool // see warnIfTooFar
@@ -68,6 +69,7 @@ func newClient(t *transport.Client, log *slog.Logger) *Client {
 		log:        cmp.Or(log, discardLogger),
 		parents:    strings.Fields(os.Getenv(pb.SessionsVariable)),
 		keepAlives: make(chan struct{}, maxKeepAlives),
+		backlog:    newBacklog(),
 		closeOnce:  newCloseOnce(),
 		sessions:   make(map[*Session]struct{}),
 	}

@@ -41,7 +41,8 @@ func (g *Group) Session() *Session { return g.session }
 // the same cause, and when the job is canceled or ends. Releasing one lease does not cancel it.
 func (g *Group) Context() context.Context { return g.ctx }
 
-// Leases returns the group's leases in the order in which they were acquired.
+// Leases returns the group's leases in the order in which they were acquired, which need not be that
+// of their names. To find one, use [Group.Lease].
 func (g *Group) Leases() []*Lease {
 	g.session.mu.Lock()
 	defer g.session.mu.Unlock()
@@ -67,17 +68,13 @@ func (g *Group) Lease(lock string) *Lease {
 // the work. Hundreds of such jobs that compete for the same locks abort each other again and again,
 // so run fewer at once, for example with a semaphore (see [Limit]) among the job's Locks.
 func (g *Group) Acquire(ctx context.Context, lock string, opts ...Option) (*Lease, error) {
-	c := Lock(lock, opts...)
-	if err := c.checkWithoutWork(); err != nil {
-		return nil, err
-	}
-	return g.acquire(ctx, c)
+	return g.session.acquireOne(ctx, Lock(lock, opts...), g.acquire)
 }
 
-func (g *Group) acquire(ctx context.Context, c Claim) (*Lease, error) {
+func (g *Group) acquire(ctx context.Context, a *acquisition) (*Lease, error) {
 	waitCtx, stop := timing.WithCancelOf(ctx, g.ctx)
 	defer stop()
-	l, err := g.session.acquire(waitCtx, c)
+	l, err := g.session.acquire(waitCtx, a)
 	if failure, ok := errors.AsType[*AcquireError](err); ok {
 		canceledByGroup := ctx.Err() == nil && errors.Is(err, context.Canceled)
 		if canceledByGroup {
@@ -89,18 +86,9 @@ func (g *Group) acquire(ctx context.Context, c Claim) (*Lease, error) {
 	}
 	if err := g.add(l); err != nil {
 		_ = l.release(ctx, true) // continues in the background if it fails
-		return nil, &AcquireError{Lock: c.lock, Err: err}
+		return nil, &AcquireError{Lock: a.lock, Err: err}
 	}
 	return l, nil
-}
-
-func (g *Group) acquireAll(ctx context.Context, claims []Claim) error {
-	for _, c := range claims {
-		if _, err := g.acquire(ctx, c); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // awaitMargin waits until every lease has at least half the session's TTL left. A delayed grant may

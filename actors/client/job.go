@@ -12,10 +12,17 @@ type Job struct {
 	// the program.
 	Name string
 
-	// Locks are acquired before the work begins, each with its own options; see [Lock]. They are
-	// taken in name order, so jobs that declare all their locks never deadlock with each other.
+	// Locks are acquired before the work begins, each with its own options; see [Lock]. Jobs that
+	// declare all their locks here never deadlock with each other. A job whose wait stalls yields
+	// the locks that it already has, and acquires them again later.
 	// Identical claims count once, and different claims on one lock are [ErrInvalidArgument].
 	Locks []Claim
+
+	// KeepOrder makes the job acquire its locks in name order and keep them while it waits, so that
+	// later jobs with the same locks cannot overtake it. The price is that one slow job can hold up
+	// many unrelated ones. The job also goes straight to the service's queues, whereas others wait in
+	// this process once about a thousand are queued. [NoWait], [MaxQueue] and [Latest] imply it.
+	KeepOrder bool
 
 	// Wait limits the time until the work begins, including the time to reach the service. It never
 	// limits the work, and starts anew if the work is repeated. Zero means no limit; to not wait at

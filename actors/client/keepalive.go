@@ -118,6 +118,17 @@ func (s *Session) newKeepAliveCall() *transport.Call {
 	return c
 }
 
+// yieldToKeepAlives waits for the keepalives that are already queued, so that a client which cannot
+// keep up with its sessions opens few more.
+func (c *Client) yieldToKeepAlives(ctx context.Context) {
+	select {
+	case c.keepAlives <- struct{}{}:
+		<-c.keepAlives
+	case <-ctx.Done():
+	case <-c.ctx.Done():
+	}
+}
+
 // sendKeepAlive sends one keepalive and schedules the next (step 2).
 func (s *Session) sendKeepAlive() {
 	s.mu.Lock()

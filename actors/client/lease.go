@@ -240,12 +240,12 @@ func (l *Lease) release(ctx context.Context, skipMinHold bool) error {
 	req := l.queueRelease(skipMinHold)
 	s.mu.Unlock()
 
-	err := s.cleanUp(ctx, req)
+	_, err := s.cleanUp(ctx, req)
 	if err != nil && context.Cause(ctx) == errReleased {
 		// The caller has passed the context of its work, which the release itself has canceled.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.closeTimeout())
 		defer cancel()
-		err = s.cleanUp(ctx, req)
+		_, err = s.cleanUp(ctx, req)
 	}
 	if err != nil && s.ctx.Err() == nil {
 		s.cleanUpInBackground(req)

@@ -25,6 +25,9 @@ func withEnclosingSession(ctx context.Context, id string) context.Context {
 	return context.WithValue(ctx, enclosingKey{}, ids)
 }
 
+// isNested reports whether ctx belongs to work under a lease.
+func isNested(ctx context.Context) bool { return ctx.Value(enclosingKey{}) != nil }
+
 // enclosingSessions returns the IDs of the other sessions that wait for the caller.
 func (s *Session) enclosingSessions(ctx context.Context) []string {
 	ids := slices.Clip(s.client.parents)

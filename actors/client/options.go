@@ -152,9 +152,11 @@ func Once(value string) Option {
 }
 
 // OnWait reports the progress of a request that has to wait. It calls fn when the request joins the
-// queue, 3 s later, and then at least every 20 s. In these calls, resp has the holders and a positive
-// Position. When the wait ends, it calls fn once more with a zero Position, and with the Lease if the
-// lock was granted.
+// queue, when waited reaches 3 s, and then at least every 20 s. In these calls, resp has the holders
+// and a positive Position. When the request leaves the queue, it calls fn once more with a zero
+// Position, and with the Lease if the lock was granted.
+//
+// A job can yield that lease and queue again. waited is the job's whole wait so far.
 //
 // fn runs on the goroutine that acquires the lock, and must not block.
 func OnWait(fn func(lock string, waited time.Duration, resp *AcquireResponse)) Option {

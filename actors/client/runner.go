@@ -39,6 +39,7 @@ type runner struct {
 	job    Job // with its defaults, and its locks in name order
 	work   func(context.Context, *Group) error
 
+	ticket  ticket
 	session *Session // nil until the first one is open
 	aborts  int
 	result  Result
@@ -52,7 +53,7 @@ func newRunner(c *Client, job Job, work func(context.Context, *Group) error) (*r
 	job.Locks = locks
 	job.Name = cmp.Or(job.Name, filepath.Base(os.Args[0]))
 	job.Logger = cmp.Or(job.Logger, c.log)
-	return &runner{client: c, job: job, work: work}, nil
+	return &runner{client: c, job: job, work: work, ticket: c.backlog.newTicket()}, nil
 }
 
 func (r *runner) run(ctx context.Context) (err error) {
@@ -94,12 +95,18 @@ func (r *runner) begin(ctx context.Context) (*Group, error) {
 		defer cancel()
 	}
 
+	w := r.client.newWait(r.job.Name)
+	ga := &gatherer{claims: r.job.Locks, ordered: keepsOrder(&r.job), wait: w, ticket: r.ticket}
 	slowAttempts := 0
 	for {
-		g, err := r.attempt(ctx, waitCtx)
+		g, err := r.attempt(ctx, waitCtx, ga)
+		if err == nil {
+			w.succeeded(g.Leases()...)
+			return g, nil
+		}
 		// The cause of ctx may be the loss or deadlock of an enclosing job, so check that first.
-		if err == nil || waitCtx.Err() != nil {
-			return g, err
+		if waitCtx.Err() != nil {
+			return nil, w.blame(err)
 		}
 		if errors.Is(err, ErrDeadlock) {
 			r.pauseAsVictim(waitCtx, err)
@@ -130,11 +137,11 @@ func isExpiry(err error) bool {
 }
 
 // attempt tries once to acquire the job's locks. ctx is for the work, and waitCtx limits this call.
-func (r *runner) attempt(ctx, waitCtx context.Context) (*Group, error) {
+func (r *runner) attempt(ctx, waitCtx context.Context, ga *gatherer) (*Group, error) {
 	if waitCtx.Err() != nil {
 		return nil, timing.ContextError(waitCtx)
 	}
-	if err := r.ensureSession(waitCtx); err != nil {
+	if err := r.ensureSession(waitCtx, ga); err != nil {
 		return nil, err
 	}
 	r.result.Attempts++
@@ -143,7 +150,7 @@ func (r *runner) attempt(ctx, waitCtx context.Context) (*Group, error) {
 		g.cancel(err)
 		return nil, err
 	}
-	err := g.acquireAll(waitCtx, r.job.Locks)
+	err := ga.gather(waitCtx, g)
 	if err == nil {
 		err = g.awaitMargin(waitCtx)
 	}
@@ -156,12 +163,21 @@ func (r *runner) attempt(ctx, waitCtx context.Context) (*Group, error) {
 }
 
 // ensureSession opens a session if the job has none, or if the service has ended it.
-func (r *runner) ensureSession(ctx context.Context) error {
+func (r *runner) ensureSession(ctx context.Context, ga *gatherer) error {
 	if r.session != nil && !errors.Is(r.session.Err(), ErrSessionNotFound) {
 		return nil
 	}
+	e := &entrant{ticket: r.ticket, log: r.job.Logger}
+	// A nested job may be waiting for its own caller, which only the service can reveal.
+	if !ga.ordered && !isNested(ctx) {
+		e.claims = r.job.Locks
+	}
+	options := sessionOptions{ttl: r.job.TTL, metadata: r.job.Metadata}
 	start := time.Now()
-	s, err := r.client.NewSession(ctx, r.job.Name, SessionTTL(r.job.TTL), Metadata(r.job.Metadata))
+	s, err := r.client.open(ctx, options.request(r.job.Name), e)
+	if e.lock != "" {
+		ga.wait.busy(e.lock, nil)
+	}
 	r.result.Waited += time.Since(start)
 	if err != nil {
 		return err

@@ -60,7 +60,18 @@ func (c *Client) NewSession(ctx context.Context, name string, opts ...SessionOpt
 			opt(&o)
 		}
 	}
-	req := o.request(name)
+	return c.open(ctx, o.request(name), &entrant{ticket: c.backlog.newTicket()})
+}
+
+// open opens a session once the backlog has admitted e.
+func (c *Client) open(ctx context.Context, req *pb.OpenSessionRequest, e *entrant) (*Session, error) {
+	name := req.Name
+	// If the wait ends early, the call below fails at once for the same reason.
+	if c.backlog.admit(ctx, c.ctx.Done(), e) {
+		defer c.backlog.endOpen()
+		c.yieldToKeepAlives(ctx)
+	}
+
 	s := &Session{
 		client:    c,
 		name:      name,
@@ -230,12 +241,12 @@ func (s *Session) pendingCleanups() []*pb.Request {
 
 // cleanUp sends a request from s.cleanups and removes it once it is acknowledged. Several
 // goroutines may send the same request.
-func (s *Session) cleanUp(ctx context.Context, req *pb.Request) error {
+func (s *Session) cleanUp(ctx context.Context, req *pb.Request) (*pb.Response, error) {
 	r, err := s.do(ctx, req)
 	// STALE_REQUEST counts as success. The service returns it for a CancelAcquire if another copy
 	// of the request was acknowledged and the session's next acquire has already arrived.
 	if err != nil && transport.ReasonOf(err) != pb.Reason_REASON_STALE_REQUEST {
-		return err
+		return nil, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -245,15 +256,16 @@ func (s *Session) cleanUp(ctx context.Context, req *pb.Request) error {
 	if i := slices.Index(s.cleanups, req); i >= 0 {
 		s.cleanups = slices.Delete(s.cleanups, i, i+1)
 	}
-	return nil
+	return r.Response, nil
 }
 
 // cleanUpInBackground repeats cleanUp, even after a rejection, until it succeeds or the session
 // ends. Otherwise keepalives would preserve a lease that the application does not know about.
 func (s *Session) cleanUpInBackground(req *pb.Request) {
 	go func() {
-		for s.cleanUp(context.Background(), req) != nil {
-			if !timing.Sleep(s.ctx, s.retryAfter()) {
+		for {
+			_, err := s.cleanUp(context.Background(), req)
+			if err == nil || !timing.Sleep(s.ctx, s.retryAfter()) {
 				return
 			}
 		}

@@ -1,68 +1,93 @@
 package client
 
 import (
+	"context"
+	"errors"
+	"log/slog"
 	"strings"
 	"time"
 
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// longWait is how long an acquire waits before it reports who holds the lock.
+// longWait is how long a caller waits before the client reports who holds the lock.
 const longWait = 3 * time.Second
 
-// A waitReporter reports the progress of one acquire to [OnWait], and logs it if it takes long.
-type waitReporter struct {
-	session *Session
-	claim   Claim
-	logs    bool // the client's logger accepts level Info
+// A wait is the time until a caller has its locks. For a job it spans many requests, and possibly
+// several sessions. It is logged once if it takes long.
+type wait struct {
+	log     *slog.Logger // nil unless the client's logger accepts level Info
+	session string       // the name
 	start   time.Time
 
-	wasQueued bool
-	wasLong   bool
+	// The lock that was last found busy, if any, and the response that said so.
+	busyLock     string
+	busyResponse *pb.AcquireResponse
+
+	longLock string // the lock that was busy after longWait, or empty
+}
+
+func (c *Client) newWait(session string) *wait {
+	w := &wait{session: session, start: time.Now()}
+	if c.log.Enabled(c.ctx, slog.LevelInfo) {
+		w.log = c.log
+	}
+	return w
 }
 
 // limit shortens the timeout of a poll, so that it returns the current holders after longWait.
-func (w *waitReporter) limit(timeout time.Duration) time.Duration {
-	hasListener := w.logs || w.claim.onWait != nil
-	if w.wasLong || !hasListener {
+func (w *wait) limit(c Claim, timeout time.Duration) time.Duration {
+	hasListener := w.log != nil || c.onWait != nil
+	if w.longLock != "" || !hasListener {
 		return timeout
 	}
 	return min(timeout, max(0, longWait-time.Since(w.start)))
 }
 
-func (w *waitReporter) queued(resp *pb.AcquireResponse) {
-	w.wasQueued = true
-	w.notify(resp)
-	if w.wasLong || time.Since(w.start) < longWait {
-		return
-	}
-	w.wasLong = true
-	w.log("waiting for a lock", "position", resp.Position, "reason", strings.Join(describeBlockers(resp), ", "))
+// busy notes that a lock is unavailable. resp is nil if the service has not been asked.
+func (w *wait) busy(lock string, resp *pb.AcquireResponse) {
+	w.busyLock = lock
+	w.busyResponse = resp
 }
 
-// ended reports the end of the acquire. l is nil unless it has succeeded.
-func (w *waitReporter) ended(l *Lease, last *pb.AcquireResponse) {
-	if !w.wasQueued {
+// queued reports that the request for c is waiting in its queue.
+func (w *wait) queued(c Claim, resp *pb.AcquireResponse) {
+	w.busy(c.lock, resp)
+	w.notify(c, resp)
+	if w.longLock != "" || time.Since(w.start) < longWait {
 		return
 	}
-	if l == nil {
-		w.notify(new(pb.AcquireResponse))
-		return
-	}
-	w.notify(last)
-	if w.wasLong {
-		w.log("acquired a lock", "token", l.Token(), "waited", time.Since(w.start).Round(time.Millisecond))
+	w.longLock = c.lock
+	if w.log != nil {
+		w.log.Info("waiting for a lock", "session", w.session, "lock", c.lock,
+			"position", resp.Position, "reason", strings.Join(describeBlockers(resp), ", "))
 	}
 }
 
-func (w *waitReporter) notify(resp *pb.AcquireResponse) {
-	if w.claim.onWait != nil {
-		w.claim.onWait(w.claim.lock, time.Since(w.start), resp)
+func (w *wait) notify(c Claim, resp *pb.AcquireResponse) {
+	if c.onWait != nil {
+		c.onWait(c.lock, time.Since(w.start), resp)
 	}
 }
 
-func (w *waitReporter) log(message string, args ...any) {
-	if w.logs {
-		w.session.client.log.With("session", w.session.name, "lock", w.claim.lock).Info(message, args...)
+// succeeded reports that the caller has all its leases.
+func (w *wait) succeeded(leases ...*Lease) {
+	for _, l := range leases {
+		if w.log != nil && l.Lock() == w.longLock {
+			w.log.Info("acquired a lock", "session", w.session, "lock", l.Lock(),
+				"token", l.Token(), "waited", time.Since(w.start).Round(time.Millisecond))
+		}
 	}
+}
+
+// blame makes a timeout between two of a job's requests match ErrLocked, if a lock has kept the job
+// waiting. It returns any other error as it is.
+func (w *wait) blame(err error) error {
+	if w.busyLock == "" || errors.Is(err, ErrLocked) || !errors.Is(err, context.DeadlineExceeded) {
+		return err
+	}
+	if failure, ok := errors.AsType[*AcquireError](err); ok {
+		err = failure.Err
+	}
+	return &AcquireError{Lock: w.busyLock, Response: w.busyResponse, Err: lockedIfTimeout(err)}
 }

@@ -14,11 +14,12 @@ import (
 // A Task is a piece of work and the locks that it needs. Exactly one of Func and Actor must be set.
 type Task struct {
 	// These are as in [client.Job], and all are optional.
-	Name     string            // labels the session and the [Done]; it need not be unique
-	Locks    []client.Claim    // acquired before the work begins; see [client.Lock]
-	Wait     time.Duration     // limits the time until the work begins, but never the work
-	TTL      time.Duration     // how long the locks stay held if this process dies
-	Metadata map[string]string // further labels of the session
+	Name      string            // labels the session and the [Done]; it need not be unique
+	Locks     []client.Claim    // acquired before the work begins; see [client.Lock]
+	KeepOrder bool              // keeps later jobs from overtaking this one
+	Wait      time.Duration     // limits the time until the work begins, but never the work
+	TTL       time.Duration     // how long the locks stay held if this process dies
+	Metadata  map[string]string // further labels of the session
 
 	// Func does the work, on its own goroutine. g has the leases on Locks, and Func may acquire
 	// more through it, in any order. ctx is canceled when a lease is lost or the job is stopped.
@@ -56,7 +57,15 @@ type Task struct {
 }
 
 func (t *Task) job(log *slog.Logger) client.Job {
-	return client.Job{Name: t.Name, Locks: t.Locks, Wait: t.Wait, TTL: t.TTL, Metadata: t.Metadata, Logger: log}
+	return client.Job{
+		Name:      t.Name,
+		Locks:     t.Locks,
+		KeepOrder: t.KeepOrder,
+		Wait:      t.Wait,
+		TTL:       t.TTL,
+		Metadata:  t.Metadata,
+		Logger:    log,
+	}
 }
 
 func (t *Task) validate() error {

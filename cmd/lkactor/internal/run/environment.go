@@ -23,8 +23,8 @@ type variable struct{ name, value string }
 // leases returns the leases in name order.
 func (h *heldLocks) leases() []Lease {
 	var leases []Lease
-	for _, l := range h.group.Leases() {
-		request, _ := h.locks.find(l.Lock())
+	for _, request := range h.locks {
+		l := h.group.Lease(request.name)
 		entry := Lease{Lock: l.Lock(), Token: l.Token(), Shared: request.shared}
 		if slot, ok := l.Slot(); ok {
 			entry.Slot = &slot

@@ -33,7 +33,7 @@ func (f *lockFlags) withLocks(
 	defer cutLoose()
 
 	checkTTL := sync.OnceFunc(func() { f.warnIfTooFar(c, stderr) })
-	printer := waitPrinter{stderr: stderr}
+	printer := waitPrinter{stderr: stderr, start: time.Now()}
 	onWait := client.OnWait(func(lock string, waited time.Duration, resp *client.AcquireResponse) {
 		checkTTL()
 		clock.observe(resp)
@@ -43,7 +43,7 @@ func (f *lockFlags) withLocks(
 	})
 
 	started := false
-	job := client.Job{Name: f.name, Locks: f.claims(onWait), TTL: ttl, Metadata: f.metadata}
+	job := client.Job{Name: f.name, Locks: f.claims(onWait), KeepOrder: f.keepOrder, TTL: ttl, Metadata: f.metadata}
 	result, err := c.Run(jobCtx, job, func(_ context.Context, g *client.Group) error {
 		held := &heldLocks{group: g, locks: f.locks, ttl: ttl, clock: guard.NewConverter(ttl)}
 		if !cutLoose() {
@@ -52,6 +52,7 @@ func (f *lockFlags) withLocks(
 		}
 		started = true
 		checkTTL()
+		printer.finish()
 		return work(held)
 	})
 	result.Started = started

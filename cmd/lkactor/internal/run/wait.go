@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -80,24 +82,28 @@ func (w *waitClock) observe(resp *pb.AcquireResponse) {
 // longWait is how long a request waits before --verbose names the holder.
 const longWait = 3 * time.Second
 
-// A waitPrinter prints a line about each long wait, and another at its grant.
+// A waitPrinter prints a line about each lock that prolongs a long wait, and another at its end. It
+// ignores single grants, because the job may yield them.
 type waitPrinter struct {
-	stderr  io.Writer
-	printed bool // for the current wait
+	stderr io.Writer
+	start  time.Time
+	locks  []string // the quoted names of those that it has printed
 }
 
 // observe follows the calls of [client.OnWait].
 func (p *waitPrinter) observe(lock string, waited time.Duration, resp *pb.AcquireResponse) {
-	if resp.Position == 0 {
-		if p.printed && resp.Lease != nil {
-			cli.PrintLine(p.stderr, fmt.Sprintf("lkactor: acquired %q after %s", lock, cli.ShortDuration(waited)))
-		}
-		p.printed = false
-		return
-	}
-	if !p.printed && waited >= longWait {
-		p.printed = true
+	quoted := strconv.Quote(lock)
+	if resp.Position > 0 && waited >= longWait && !slices.Contains(p.locks, quoted) {
+		p.locks = append(p.locks, quoted)
 		cli.PrintLine(p.stderr, cli.WaitNotice(lock, resp))
+	}
+}
+
+// finish reports that the job has all its locks.
+func (p *waitPrinter) finish() {
+	if len(p.locks) > 0 {
+		waited := cli.ShortDuration(time.Since(p.start))
+		cli.PrintLine(p.stderr, fmt.Sprintf("lkactor: acquired %s after %s", strings.Join(p.locks, ", "), waited))
 	}
 }
 
@@ -120,6 +126,8 @@ func blockers(resp *pb.AcquireResponse) string {
 func (f *lockFlags) acquireExit(err error) error {
 	failure, ok := errors.AsType[*client.AcquireError](err)
 	switch {
+	case errors.Is(err, errConnectTimeout):
+		return cli.ServiceError(err) // even if a lock was busy before
 	case ok && errors.Is(err, client.ErrReplaced):
 		return cli.Exitf(cli.ExitLocked, "%q: %w", failure.Lock, failure.Err)
 	case errors.Is(err, client.ErrRevoked):
