@@ -88,6 +88,7 @@ type Engine struct {
 	log       *engineLog
 	metrics   *metrics
 
+	newClient   func() *client.Client
 	requestStop context.CancelFunc
 	finished    chan struct{} // closed when the actors, the journal and the logger have stopped
 }
@@ -146,6 +147,7 @@ func start(system *actor.ActorSystem, config Config) (*Engine, error) {
 		return nil, err
 	}
 	e.sequencer = handle
+	e.newClient = client.Factory(loggingTransport{handle, log.Logger})
 
 	err = metrics.observe(handle, e.journal)
 	if err == nil && e.journal != nil {
@@ -202,9 +204,7 @@ func (e *Engine) shutDown() {
 
 // Client returns a new in-process client. It works on every member of a cluster, because a
 // follower forwards the calls to the leader. It logs to [Config.Logger].
-func (e *Engine) Client() *client.Client {
-	return client.New(loggingTransport{e.sequencer, e.log.Logger})
-}
+func (e *Engine) Client() *client.Client { return e.newClient() }
 
 // Transport returns the [client.Transport] behind [Engine.Client]. It can also submit requests on
 // behalf of a user.

@@ -15,9 +15,10 @@ const (
 	// maxOpens limits the sessions that are being opened at once.
 	maxOpens = 128
 	// From manyRequests on, a job waits in the process if crowd older jobs are asking for one of its
-	// locks. From tooManyRequests on, one is enough, which covers thousands of short queues.
+	// locks. From tooManyRequests on, one is enough, which covers thousands of short queues. Both
+	// numbers are below the default quota of 2,000 sessions for each user.
 	manyRequests    = 1024
-	tooManyRequests = 4096
+	tooManyRequests = 1536
 	crowd           = 32
 	// backlogLogInterval is the least time between two log lines about jobs that wait in the process.
 	backlogLogInterval = 10 * time.Minute

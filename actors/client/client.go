@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +14,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client/transport"
+	"github.com/leasekeeper/lkactor/actors/internal/throttle"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -31,12 +31,8 @@ type Transport interface {
 type Client struct {
 	transport *transport.Client
 	ctx       context.Context // of the transport; canceled by Close
-	log       *slog.Logger
-	parents   []string // the IDs in pb.SessionsVariable
-	// keepAlives is a semaphore that limits the keepalives in progress. When the service falls
-	// behind, further sessions wait here in order, instead of timing out in a queue and retrying.
-	keepAlives chan struct{}
-	backlog    *backlog
+	parents   []string        // the IDs in pb.SessionsVariable
+	limits
 
 	closeOnce *closeOnce
 	warnedTTL atomic.Bool // see warnIfTooFar
@@ -45,13 +41,43 @@ type Client struct {
 	sessions map[*Session]struct{} // nil after Close
 }
 
-var discardLogger = slog.New(slog.DiscardHandler)
+// A client logs a message logBurst times in a row, and then once per logInterval.
+const (
+	logBurst    = 20
+	logInterval = time.Second
+)
+
+// limits keep thousands of jobs from overwhelming the service or the log. Copies share their state.
+type limits struct {
+	log     *slog.Logger
+	backlog *backlog
+	// keepAlives is a semaphore that limits the keepalives in progress. When the service falls
+	// behind, further sessions wait here in order, instead of timing out in a queue and retrying.
+	keepAlives chan struct{}
+}
+
+// newLimits returns the limits for a client that logs to log, which may be nil.
+func newLimits(log *slog.Logger) limits {
+	if log == nil {
+		log = slog.New(slog.DiscardHandler)
+	}
+	return limits{
+		log:        throttle.Logger(log, throttle.Config{Burst: logBurst, Interval: logInterval}),
+		backlog:    newBacklog(),
+		keepAlives: make(chan struct{}, maxKeepAlives),
+	}
+}
 
 // New returns a Client that reaches a single engine through t. It panics if t is nil. Most programs
 // get their Client from [Dial] or from an engine instead.
 //
 // If t has a method Logger() *slog.Logger, the client uses the result like [Config.Logger].
-func New(t Transport) *Client {
+func New(t Transport) *Client { return Factory(t)() }
+
+// Factory returns a function that is like [New] for t. Its clients share their limits on requests and
+// on log lines, so many of them burden the engine no more than one. Each has its own sessions, and is
+// closed on its own.
+func Factory(t Transport) func() *Client {
 	if t == nil {
 		panic("client: nil transport")
 	}
@@ -59,19 +85,18 @@ func New(t Transport) *Client {
 	if source, ok := t.(interface{ Logger() *slog.Logger }); ok {
 		log = source.Logger()
 	}
-	return newClient(transport.New(t), log)
+	shared := newLimits(log)
+	return func() *Client { return newClient(transport.New(t), shared) }
 }
 
-func newClient(t *transport.Client, log *slog.Logger) *Client {
+func newClient(t *transport.Client, l limits) *Client {
 	return &Client{
-		transport:  t,
-		ctx:        t.Context(),
-		log:        cmp.Or(log, discardLogger),
-		parents:    strings.Fields(os.Getenv(pb.SessionsVariable)),
-		keepAlives: make(chan struct{}, maxKeepAlives),
-		backlog:    newBacklog(),
-		closeOnce:  newCloseOnce(),
-		sessions:   make(map[*Session]struct{}),
+		transport: t,
+		ctx:       t.Context(),
+		parents:   strings.Fields(os.Getenv(pb.SessionsVariable)),
+		limits:    l,
+		closeOnce: newCloseOnce(),
+		sessions:  make(map[*Session]struct{}),
 	}
 }
 

@@ -49,5 +49,5 @@ func Dial(ctx context.Context, cfg Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newClient(t, cfg.Logger), nil
+	return newClient(t, newLimits(cfg.Logger)), nil
 }

@@ -136,10 +136,15 @@ func eventually(t testing.TB, what string, cond func() bool) {
 // inBubble runs a test on a fake clock, with a new engine and a client for it.
 func inBubble(t *testing.T, test func(*testing.T, *actors.Engine, *client.Client)) {
 	synctest.Test(t, func(t *testing.T) {
+		outlastDeadLetters(t)
 		engine := startEngine(t)
 		test(t, engine, newClient(t, transportOf(engine).RoundTrip))
 	})
 }
+
+// outlastDeadLetters keeps a bubble alive until the goroutine that throttles Proto.Actor's log of
+// dead letters has ended.
+func outlastDeadLetters(t *testing.T) { t.Cleanup(func() { time.Sleep(time.Minute) }) }
 
 type transportFunc func(context.Context, *pb.Request) (*pb.Response, error)
 

@@ -63,12 +63,15 @@ type interruption struct {
 	done   atomic.Bool
 }
 
-// A step is the status of an acquire, such as "GRANTED", or "MarkDone".
+// A step is the status of an acquire, such as "GRANTED", or else "MarkDone" or "Release".
 type step string
 
 func (s step) matches(resp *pb.Response) bool {
 	if resp.GetMarkDone() != nil {
 		return s == "MarkDone"
+	}
+	if resp.GetRelease() != nil {
+		return s == "Release"
 	}
 	return resp.GetAcquire().GetStatus().String() == "ACQUIRE_STATUS_"+string(s)
 }

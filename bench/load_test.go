@@ -1,0 +1,253 @@
+package bench_test
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/asynkron/protoactor-go/actor"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/job"
+)
+
+var (
+	jobsFlag      = flag.Int("jobs", 0, "Scheduler: the number of jobs (default: 2000 in the burst, 4000 with the slow job)")
+	tablesFlag    = flag.Int("tables", 100, "Scheduler: the number of tables, of which each job writes one")
+	readsFlag     = flag.Int("reads", 2, "Scheduler: the number of other tables that each job reads")
+	poolFlag      = flag.Int("pool", 16, "Scheduler: the size of the pool, of which each job needs one slot")
+	capFlag       = flag.Int("cap", 0, "Scheduler: the most jobs that are spawned at once (default: no limit)")
+	workFlag      = flag.Duration("work", time.Second, "Scheduler: the mean duration of a job's work")
+	keepOrderFlag = flag.Bool("keep-order", false, "Scheduler: set KeepOrder for all jobs")
+)
+
+// These are multiples of the mean duration of the work.
+const (
+	slowFactor = 120 // the work of the slow job
+	lateFactor = 20  // the wait from which a job counts as late
+)
+
+// A workload is a set of random jobs, each of which writes a table, reads others and uses a pool.
+type workload struct {
+	// Slow makes the jobs arrive at half the pool's capacity, and one of them take very long.
+	// Otherwise they all arrive at once.
+	Slow bool
+
+	Jobs, Tables, Reads, Pool, Cap int
+	Work                           time.Duration
+	KeepOrder                      bool
+	PoolFirst                      bool // its name sorts before those of the tables
+}
+
+func workloadFromFlags(slow bool) workload {
+	jobs := 2000
+	if slow {
+		jobs = 4000
+	}
+	return workload{
+		Slow:      slow,
+		Jobs:      cmp.Or(*jobsFlag, jobs),
+		Tables:    *tablesFlag,
+		Reads:     *readsFlag,
+		Pool:      *poolFlag,
+		Cap:       *capFlag,
+		Work:      *workFlag,
+		KeepOrder: *keepOrderFlag,
+	}
+}
+
+func (w workload) validate() error {
+	switch {
+	case w.Jobs < 1 || w.Tables < 1 || w.Pool < 1 || w.Work <= 0:
+		return errors.New("-jobs, -tables, -pool and -work must be positive")
+	case w.Reads < 0 || w.Reads >= w.Tables:
+		return fmt.Errorf("-reads must be between 0 and %d, because a job also writes one of the -tables", w.Tables-1)
+	case w.Cap < 0:
+		return errors.New("-cap must not be negative")
+	}
+	return nil
+}
+
+func (w workload) maxSpawned() int { return cmp.Or(w.Cap, math.MaxInt) }
+
+// A plannedJob is one job of a workload. Its times count from the start of the run.
+type plannedJob struct {
+	output  string
+	inputs  []string
+	arrival time.Duration
+	work    time.Duration
+	start   time.Duration // set by a run
+}
+
+func (j *plannedJob) end() time.Duration { return j.start + j.work }
+
+// plan returns the jobs in their order of arrival. They are the same every time.
+func (w workload) plan() []*plannedJob {
+	random := rand.New(rand.NewPCG(1, 2))
+	around := func(mean time.Duration) time.Duration { return time.Duration(random.ExpFloat64() * float64(mean)) }
+	jobs := make([]*plannedJob, w.Jobs)
+	var now time.Duration
+	for i := range jobs {
+		var tables []string
+		for len(tables) <= w.Reads {
+			if table := fmt.Sprint("tables/", random.IntN(w.Tables)); !slices.Contains(tables, table) {
+				tables = append(tables, table)
+			}
+		}
+		now += time.Microsecond
+		if w.Slow {
+			now += around(2 * w.Work / time.Duration(w.Pool))
+		}
+		jobs[i] = &plannedJob{output: tables[0], inputs: tables[1:], arrival: now, work: w.Work/5 + around(w.Work*4/5)}
+	}
+	if w.Slow {
+		slow := jobs[len(jobs)/40]
+		slow.inputs = nil
+		slow.work = slowFactor * w.Work
+	}
+	return jobs
+}
+
+// figures describe how well a workload was scheduled.
+type figures struct {
+	Total   time.Duration // until the last job has ended
+	P99     time.Duration // of the time from a job's arrival to its start
+	PoolUse float64       // from 0 to 1
+	Late    int
+}
+
+func (w workload) figuresOf(jobs []*plannedJob) (f figures) {
+	var waits []time.Duration
+	var busy float64
+	for _, j := range jobs {
+		wait := j.start - j.arrival
+		waits = append(waits, wait)
+		if wait > lateFactor*w.Work {
+			f.Late++
+		}
+		busy += j.work.Seconds()
+		f.Total = max(f.Total, j.end())
+	}
+	slices.Sort(waits)
+	f.P99 = waits[len(waits)*99/100]
+	f.PoolUse = busy / f.Total.Seconds() / float64(w.Pool)
+	return f
+}
+
+// ideal returns the figures of a scheduler that knows all jobs and needs no locks: whenever it can,
+// it starts the oldest job whose tables are free.
+func (w workload) ideal() figures {
+	jobs := w.plan()
+	pending := slices.Clone(jobs)
+	var running []*plannedJob
+	for now := time.Duration(0); len(pending) > 0; {
+		running = slices.DeleteFunc(running, func(j *plannedJob) bool { return j.end() <= now })
+		next := time.Duration(math.MaxInt64) // when a job arrives or ends
+		for i := 0; i < len(pending) && len(running) < min(w.Pool, w.maxSpawned()); {
+			j := pending[i]
+			if j.arrival > now {
+				next = j.arrival
+				break
+			}
+			if slices.ContainsFunc(running, j.conflictsWith) {
+				i++
+				continue
+			}
+			j.start = now
+			running = append(running, j)
+			pending = slices.Delete(pending, i, i+1)
+		}
+		for _, j := range running {
+			next = min(next, j.end())
+		}
+		now = next
+	}
+	return w.figuresOf(jobs)
+}
+
+func (j *plannedJob) conflictsWith(other *plannedJob) bool {
+	return j.output == other.output || slices.Contains(j.inputs, other.output) || slices.Contains(other.inputs, j.output)
+}
+
+// run runs the jobs as actors, on a real engine and a fake clock. It fails if two jobs overlap.
+func (w workload) run(t *testing.T) figures {
+	jobs := w.plan()
+	synctest.Test(t, func(t *testing.T) {
+		// The bubble must outlast the goroutine that throttles Proto.Actor's log of dead letters.
+		t.Cleanup(func() { time.Sleep(time.Minute) })
+		s := startInMemory(t)
+		results := make(chan error, len(jobs))
+		sched := &cappedScheduler{client: s.clients[0], room: w.maxSpawned(), results: results}
+		pid := s.system.Root.Spawn(actor.PropsFromFunc(sched.Receive))
+		defer s.system.Root.Stop(pid)
+
+		began := time.Now()
+		tables := new(warehouse)
+		for _, j := range jobs {
+			time.Sleep(j.arrival - time.Since(began))
+			s.system.Root.Send(pid, w.task(j, tables, began))
+		}
+		for range jobs {
+			if err := <-results; err != nil {
+				t.Error(err)
+			}
+		}
+	})
+	return w.figuresOf(jobs)
+}
+
+func (w workload) task(j *plannedJob, tables *warehouse, began time.Time) job.Task {
+	poolName := "workers"
+	if w.PoolFirst {
+		poolName = "pool"
+	}
+	locks := []client.Claim{client.Lock(j.output), client.Lock(poolName, client.Limit(uint32(w.Pool)))}
+	for _, table := range j.inputs {
+		locks = append(locks, client.Lock(table, client.Shared()))
+	}
+	work := func(_ context.Context, g *client.Group) error {
+		for _, l := range g.Leases() {
+			leave, err := tables.enter(l.Scope(), slices.Contains(j.inputs, l.Lock()))
+			if err != nil {
+				return err
+			}
+			defer leave()
+		}
+		j.start = time.Since(began)
+		time.Sleep(j.work)
+		return nil
+	}
+	// A long TTL saves polls, which take real time and change no figure.
+	return job.Task{Locks: locks, KeepOrder: w.KeepOrder, TTL: time.Hour, Func: work}
+}
+
+// A cappedScheduler spawns the tasks that it receives, in order, as long as it has room.
+type cappedScheduler struct {
+	client  *client.Client
+	room    int
+	pending []job.Task
+	results chan<- error
+}
+
+func (s *cappedScheduler) Receive(ctx actor.Context) {
+	switch msg := ctx.Message().(type) {
+	case job.Task:
+		s.pending = append(s.pending, msg)
+	case *job.Done:
+		s.room++
+		s.results <- msg.Err
+	}
+	for s.room > 0 && len(s.pending) > 0 {
+		ctx.Spawn(actor.PropsFromProducer(job.Run(s.client, s.pending[0])))
+		s.pending = s.pending[1:]
+		s.room--
+	}
+}
