@@ -14,32 +14,6 @@ import (
 // writes the figures.
 const exchangeVariable = "LKACTOR_BENCH_WORKLOAD"
 
-// BenchmarkScheduler reports how well a burst of jobs, and a stream with one slow job, are scheduled.
-// All times are on a fake clock.
-func BenchmarkScheduler(b *testing.B) {
-	for _, load := range []string{"burst", "slow-job"} {
-		w := workloadFromFlags(load == "slow-job")
-		if err := w.validate(); err != nil {
-			b.Fatal(err)
-		}
-		b.Run("load="+load, func(b *testing.B) {
-			var got figures
-			for b.Loop() {
-				got = runInTest(b, w)
-			}
-			b.ReportMetric(0, "ns/op") // real time means nothing here
-			for suffix, f := range map[string]figures{"": got, "-ideal": w.ideal()} {
-				b.ReportMetric(f.Total.Seconds(), "total-s"+suffix)
-				b.ReportMetric(f.P99.Seconds(), "p99-wait-s"+suffix)
-				b.ReportMetric(100*f.PoolUse, "pool-%"+suffix)
-				if w.Slow {
-					b.ReportMetric(float64(f.Late), "late-jobs"+suffix)
-				}
-			}
-		})
-	}
-}
-
 // runInTest runs w in another process of this program, because only a test can have a fake clock.
 func runInTest(b *testing.B, w workload) (f figures) {
 	path := filepath.Join(b.TempDir(), "exchange.json")

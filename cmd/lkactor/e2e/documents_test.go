@@ -201,6 +201,7 @@ func TestGuides(t *testing.T) {
 		{name: "replay", exclude: "--format svg", blocks: 1, withOutput: 1},
 		// The first block with --latest depends on pauses. TestGuideRollsBack runs the others.
 		{name: "skipping", exclude: "--latest", blocks: 4, withOutput: 2},
+		{name: "waiting", blocks: 2, withOutput: 1},
 		{name: "users", blocks: 3},
 		{name: "monitoring", blocks: 3},
 		{name: "troubleshooting", blocks: 2},

@@ -15,7 +15,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/job"
 )
 
-const maxRunning = 8 // jobs, including those that wait for a lock
+const maxRunning = 100 // generous, because it includes the jobs that wait for a lock
 
 // An export reads some tables and writes another, over one connection.
 type export struct {

@@ -48,8 +48,7 @@ func (w *workload) write(ctx context.Context, g *client.Group, value string) err
 	return nil
 }
 
-// export returns a well-behaved task, which declares all its locks in advance. The semaphore's name
-// sorts last, so the job holds no connection while it waits for its table.
+// export returns a well-behaved task, which declares all its locks in advance.
 func (w *workload) export(i int) job.Task {
 	name := fmt.Sprint("export-", i)
 	run := func(ctx context.Context, g *client.Group) error {

@@ -39,7 +39,7 @@ func TestAcquireStartsOverUnlessItIsRevoked(t *testing.T) {
 			inBubble(t, func(t *testing.T, h *harness) {
 				other := h.hold("b", time.Minute)
 				first := make(chan string, 1)
-				time.AfterFunc(time.Second, func() {
+				time.AfterFunc(time.Second/2, func() {
 					first <- h.lock("a").Holders[0].Session.Id
 					test.fault(h, other)
 				})
@@ -124,6 +124,16 @@ func TestAbandonDoesNotWaitForTheService(t *testing.T) {
 		held.abandon()
 		wantEqual(t, "time", h.elapsed(), 0)
 	})
+}
+
+func TestWaitingJobKeepsItsFirstLockOnlyWithKeepOrder(t *testing.T) {
+	for flag, holders := range map[string]uint32{"": 0, "--keep-order": 1} {
+		inBubble(t, func(t *testing.T, h *harness) {
+			h.hold("b", time.Minute)
+			time.AfterFunc(2*time.Second, func() { wantEqual(t, "holders", h.lock("a").HolderCount, holders) })
+			wantEqual(t, "first lease", h.mustAcquire("--lock a --lock b "+flag).leases()[0].Lock, "a")
+		})
+	}
 }
 
 func TestFlagsReachTheService(t *testing.T) {

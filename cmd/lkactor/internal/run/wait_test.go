@@ -105,9 +105,8 @@ func TestLongWaitNamesTheBlockers(t *testing.T) {
 		check(t, err)
 		wantEqual(t, "stderr", stderr.String(),
 			`lkactor: waiting for "a" at position 1, under a minimum hold by other@w1, token 1, ends in 1m0s
-lkactor: acquired "a" after 1m0s
 lkactor: waiting for "b" at position 1, held by other@w1 and 2 more
-lkactor: acquired "b" after 1m0s
+lkactor: acquired "a", "b" after 2m0s
 `)
 	})
 }
