@@ -74,7 +74,7 @@ func (a *sequencerActor) setMachine(m *machine.Machine) {
 
 func (a *sequencerActor) stats() Stats {
 	stats := Stats{Stats: a.machine.Stats(), Leader: a.term != nil}
-	if since := a.machine.OldestRequest(); stats.Leader && since != lease.Never {
+	if since := a.machine.OldestWait(); stats.Leader && since != lease.Never {
 		stats.OldestWait = time.Duration(a.term.now().Sub(since))
 	}
 	if stats.Leader {

@@ -27,7 +27,7 @@ type Machine struct {
 
 	lockDeadlines    deadlines
 	sessionDeadlines deadlines
-	queuedSince      deadlines // when each session's request was queued; empty in a plain machine
+	waits            waits // empty in a plain machine
 
 	host             Host
 	idleLockActors   pool
@@ -97,6 +97,7 @@ func newMachine(now lease.Instant, maxIdle int) *Machine {
 	host := new(inlineHost)
 	return &Machine{
 		now:              now,
+		waits:            newWaits(),
 		host:             host,
 		graph:            graphRecord{actor: host.SpawnGraph()},
 		idleLockActors:   pool{limit: maxIdle},
@@ -209,7 +210,7 @@ func (m *Machine) lockChanged(l *lockRecord, events []lease.Event) {
 // emit delivers an event to its client and the observer.
 func (m *Machine) emit(e *lease.Event) {
 	if m.live != nil {
-		m.trackWait(e)
+		m.waits.track(e)
 		m.describeExpiry(e)
 	}
 	if concernsClient(e.Type) {
@@ -236,20 +237,6 @@ func concernsClient(t lease.EventType) bool {
 	}
 	return true
 }
-
-// trackWait keeps m.queuedSince up to date.
-func (m *Machine) trackWait(e *lease.Event) {
-	switch {
-	case e.Type == lease.EventQueued:
-		m.queuedSince.set(e.Client.Index, e.Since)
-	case e.Type == lease.EventWithdrawn, e.FromQueue:
-		m.queuedSince.set(e.Client.Index, lease.Never)
-	}
-}
-
-// OldestRequest returns the time at which the oldest queued request of a session joined its queue,
-// or [lease.Never]. It takes amortized logarithmic time.
-func (m *Machine) OldestRequest() lease.Instant { return m.queuedSince.next() }
 
 // describeExpiry adds the state of the session to the event for an expired lease.
 func (m *Machine) describeExpiry(e *lease.Event) {

@@ -115,11 +115,20 @@ func (r Reader) Sessions(start *lease.ClientInfo, byUser bool) iter.Seq[*lease.C
 	return func(yield func(*lease.ClientInfo) bool) { sessions.AscendGreaterOrEqual(start, yield) }
 }
 
-// OldestWaits returns the locks for which the n oldest requests are queued, oldest first, and the
-// time at which the first was queued or [lease.Never].
+// OldestWaits returns the locks of the n longest waits, longest first, and the time at which the
+// first began or [lease.Never].
 func (r Reader) OldestWaits(n int) (locks []string, since lease.Instant) {
-	for _, index := range r.m.queuedSince.earliest(n) {
+	for _, index := range r.m.waits.starts.earliest(n) {
 		locks = append(locks, r.m.clients.at(index).Waiting)
 	}
-	return locks, r.m.OldestRequest()
+	return locks, r.m.OldestWait()
+}
+
+// WaitStart returns when the job of a queued session began to wait (N15).
+func (r Reader) WaitStart(client *lease.ClientInfo) lease.Instant { return r.m.waits.start(client) }
+
+// EarliestWaitStart returns the earliest WaitStart in the queue with the given head, in logarithmic
+// time.
+func (r Reader) EarliestWaitStart(head *lease.Entry) lease.Instant {
+	return r.m.waits.earliestStart(head)
 }

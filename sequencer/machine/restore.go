@@ -205,7 +205,7 @@ func (r *restorer) restoreEntry(lock string, s *pb.LockState_Claim) (lease.Entry
 		Slot:     s.Slot,
 		Revoked:  s.Revoked,
 	}
-	if !r.inRange(&e) {
+	if !r.inRange(&e) || s.Waited < 0 || s.Waited > int64(request.MaxWaited) {
 		return e, errors.New("an option or time is out of range")
 	}
 
@@ -215,7 +215,8 @@ func (r *restorer) restoreEntry(lock string, s *pb.LockState_Claim) (lease.Entry
 		session.Leases = append(session.Leases, e)
 	case session.Waiting == "":
 		session.Waiting = lock
-		r.queuedSince.set(c.info.Index, e.Since)
+		r.waits.starts.set(c.info.Index, e.Since)
+		r.waits.backdate(c.info, lock, e.Since.Add(-lease.Duration(s.Waited)))
 	default:
 		return e, errors.New("it is queued more than once")
 	}

@@ -144,6 +144,10 @@ func (m *Machine) acquire(req *pb.AcquireRequest) *pb.Response {
 		if !response.OK && !req.WillWait {
 			m.reportRefusal(l)
 		}
+		if c.Waiting != "" {
+			waited := lease.Duration(min(req.Waited.AsDuration(), request.MaxWaited))
+			m.waits.backdate(c.info, l.name, m.now.Add(-waited))
+		}
 		m.breakCycles(c)
 	}
 	return m.AcquireStatus(req, m.now)

@@ -177,7 +177,7 @@ func (s *snapshot) copyLock(index int) {
 		StoredBy:      l.storedBy,
 	}
 	for _, e := range lock.Entries {
-		state.Claims = append(state.Claims, &pb.LockState_Claim{
+		claim := &pb.LockState_Claim{
 			SessionId: e.Client.ID,
 			Options:   optionsToProto(e.Options),
 			Token:     int64(e.Token),
@@ -185,7 +185,11 @@ func (s *snapshot) copyLock(index int) {
 			Deadline:  int64(e.Deadline),
 			Revoked:   e.Revoked,
 			Slot:      e.Slot,
-		})
+		}
+		if !e.Granted() {
+			claim.Waited = int64(e.Since.Sub(s.m.waits.start(e.Client)))
+		}
+		state.Claims = append(state.Claims, claim)
 	}
 	if h := lock.MinHold; h != nil {
 		state.MinHold = &pb.LockState_MinHold{

@@ -443,7 +443,8 @@ type AcquireRequest struct {
 	// history or the metrics. A retry may change it (N15).
 	WillWait bool `protobuf:"varint,13,opt,name=will_wait,json=willWait,proto3" json:"will_wait,omitempty"`
 	// How long the job has already waited before this request. It counts toward the wait that tools
-	// and metrics report, and never affects a queue. A retry's value is ignored (N15).
+	// and metrics report, and never affects a queue. A retry's value is ignored, and more than 30
+	// days count as 30 days (N15).
 	Waited        *durationpb.Duration `protobuf:"bytes,14,opt,name=waited,proto3" json:"waited,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3861,7 +3862,7 @@ type GetStatsResponse_Totals struct {
 	// The locks that have waiters.
 	ContendedLocks uint32 `protobuf:"varint,3,opt,name=contended_locks,json=contendedLocks,proto3" json:"contended_locks,omitempty"`
 	Waiters        uint32 `protobuf:"varint,4,opt,name=waiters,proto3" json:"waiters,omitempty"`
-	// The longest time that a request has been queued so far.
+	// The longest current wait. Like the waits of a Blocker, it is a Waiter.waited_for.
 	LongestWait   *durationpb.Duration `protobuf:"bytes,5,opt,name=longest_wait,json=longestWait,proto3" json:"longest_wait,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4001,7 +4002,7 @@ type GetStatsResponse_Blocker struct {
 	Holder *Holder `protobuf:"bytes,1,opt,name=holder,proto3" json:"holder,omitempty"`
 	// The total length of the queues for its leases.
 	DirectWaiters uint32 `protobuf:"varint,2,opt,name=direct_waiters,json=directWaiters,proto3" json:"direct_waiters,omitempty"`
-	// The longest time that one of these requests has been queued.
+	// The longest wait of one of these requests.
 	LongestWait *durationpb.Duration `protobuf:"bytes,3,opt,name=longest_wait,json=longestWait,proto3" json:"longest_wait,omitempty"`
 	// As in Session.
 	WaitingFor string `protobuf:"bytes,4,opt,name=waiting_for,json=waitingFor,proto3" json:"waiting_for,omitempty"`
@@ -4013,8 +4014,7 @@ type GetStatsResponse_Blocker struct {
 	Lock string `protobuf:"bytes,7,opt,name=lock,proto3" json:"lock,omitempty"`
 	// Set instead of holder for a minimum hold.
 	MinHold *MinHold `protobuf:"bytes,8,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
-	// The longest time that a request has been queued behind it, directly or through other
-	// sessions.
+	// The longest wait behind it, directly or through other sessions.
 	LongestWaitBehind *durationpb.Duration `protobuf:"bytes,9,opt,name=longest_wait_behind,json=longestWaitBehind,proto3" json:"longest_wait_behind,omitempty"`
 	// The number of holders of lock. A list has one entry for all of them.
 	HolderCount uint32 `protobuf:"varint,10,opt,name=holder_count,json=holderCount,proto3" json:"holder_count,omitempty"`

@@ -898,9 +898,11 @@ type LockState_Claim struct {
 	// When the lease was granted or the request was queued.
 	Since int64 `protobuf:"varint,4,opt,name=since,proto3" json:"since,omitempty"`
 	// The lease's own deadline, or the largest int64 if it has none.
-	Deadline      int64  `protobuf:"varint,5,opt,name=deadline,proto3" json:"deadline,omitempty"`
-	Revoked       bool   `protobuf:"varint,6,opt,name=revoked,proto3" json:"revoked,omitempty"`
-	Slot          uint32 `protobuf:"varint,7,opt,name=slot,proto3" json:"slot,omitempty"`
+	Deadline int64  `protobuf:"varint,5,opt,name=deadline,proto3" json:"deadline,omitempty"`
+	Revoked  bool   `protobuf:"varint,6,opt,name=revoked,proto3" json:"revoked,omitempty"`
+	Slot     uint32 `protobuf:"varint,7,opt,name=slot,proto3" json:"slot,omitempty"`
+	// For a queued request: how long its job had waited before since (N15).
+	Waited        int64 `protobuf:"varint,8,opt,name=waited,proto3" json:"waited,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -980,6 +982,13 @@ func (x *LockState_Claim) GetRevoked() bool {
 func (x *LockState_Claim) GetSlot() uint32 {
 	if x != nil {
 		return x.Slot
+	}
+	return 0
+}
+
+func (x *LockState_Claim) GetWaited() int64 {
+	if x != nil {
+		return x.Waited
 	}
 	return 0
 }
@@ -1113,7 +1122,7 @@ const file_lkactor_v1_log_proto_rawDesc = "" +
 	"\bmin_hold\x18\x05 \x01(\x03R\aminHold\x12\x14\n" +
 	"\x05limit\x18\x06 \x01(\rR\x05limit\x12\x16\n" +
 	"\x06latest\x18\a \x01(\x03R\x06latest\x12\x12\n" +
-	"\x04once\x18\b \x01(\tR\x04once\"\xc9\x05\n" +
+	"\x04once\x18\b \x01(\tR\x04once\"\xe1\x05\n" +
 	"\tLockState\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
@@ -1123,7 +1132,7 @@ const file_lkactor_v1_log_proto_rawDesc = "" +
 	"\x06claims\x18\x05 \x03(\v2\x1b.lkactor.v1.LockState.ClaimR\x06claims\x128\n" +
 	"\bmin_hold\x18\x06 \x01(\v2\x1d.lkactor.v1.LockState.MinHoldR\aminHold\x12\x1b\n" +
 	"\tlast_used\x18\a \x01(\x03R\blastUsed\x12\x1b\n" +
-	"\tstored_by\x18\b \x01(\tR\bstoredBy\x1a\xd2\x01\n" +
+	"\tstored_by\x18\b \x01(\tR\bstoredBy\x1a\xea\x01\n" +
 	"\x05Claim\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x124\n" +
@@ -1132,7 +1141,8 @@ const file_lkactor_v1_log_proto_rawDesc = "" +
 	"\x05since\x18\x04 \x01(\x03R\x05since\x12\x1a\n" +
 	"\bdeadline\x18\x05 \x01(\x03R\bdeadline\x12\x18\n" +
 	"\arevoked\x18\x06 \x01(\bR\arevoked\x12\x12\n" +
-	"\x04slot\x18\a \x01(\rR\x04slot\x1an\n" +
+	"\x04slot\x18\a \x01(\rR\x04slot\x12\x16\n" +
+	"\x06waited\x18\b \x01(\x03R\x06waited\x1an\n" +
 	"\aMinHold\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x03R\x05token\x12\x1a\n" +

@@ -799,7 +799,8 @@ type Waiter struct {
 	Mode    Mode                   `protobuf:"varint,2,opt,name=mode,proto3,enum=lkactor.v1.Mode" json:"mode,omitempty"`
 	// 1 is next in line.
 	Position uint32 `protobuf:"varint,3,opt,name=position,proto3" json:"position,omitempty"`
-	// It includes the wait of the requests whose position this one has taken (N13).
+	// The job's whole wait, including AcquireRequest.waited (N15). It is at least
+	// the time since the request whose position this one has taken was queued (N13).
 	WaitedFor *durationpb.Duration `protobuf:"bytes,4,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
 	Limit     uint32               `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
 	// The version and the value of the request, as in AcquireRequest.

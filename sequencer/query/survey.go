@@ -92,7 +92,7 @@ type survey struct {
 // A backlog describes the sessions that wait behind a lock or a blocker, directly or through other
 // sessions.
 type backlog struct {
-	since       lease.Instant     // when the earliest of them was queued
+	since       lease.Instant     // when the earliest of them began to wait
 	chainLength int               // the number of sessions in the longest wait chain
 	chainStart  *lease.ClientInfo // the session at the far end of that chain
 }
@@ -138,7 +138,7 @@ type blocker struct {
 	minHold *lease.Entry        // nil for a session
 	root    bool                // it is not waiting for a lock that the user may see
 	waiters int                 // direct waiters only
-	since   lease.Instant       // when the earliest direct waiter was queued
+	since   lease.Instant       // when the earliest direct waiter began to wait
 	behind  backlog
 	oldest  hold // the hold with the longest wait behind it
 }
@@ -168,7 +168,8 @@ func (s *survey) visit(lock string) *queue {
 	}
 
 	head := &d.Waiters[0]
-	q := &queue{lock: l, behind: backlog{since: head.Since, chainLength: 1, chainStart: head.Client}}
+	since := s.state.EarliestWaitStart(head)
+	q := &queue{lock: l, behind: backlog{since: since, chainLength: 1, chainStart: head.Client}}
 	if d.MinHold != nil {
 		// A minimum hold ends the chain. It expires at its deadline, even if its session is now
 		// waiting for another lock.

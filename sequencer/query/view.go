@@ -109,7 +109,7 @@ func (v *view) waiter(w *lease.Entry, position int) *pb.Waiter {
 		Session:   wire.Session(w.Client),
 		Mode:      wire.Mode(w.Mode),
 		Position:  uint32(position),
-		WaitedFor: v.Since(w.Since),
+		WaitedFor: v.Since(v.state.WaitStart(w.Client)),
 		Limit:     w.Limit,
 		Latest:    w.Latest,
 		Once:      w.Once,

@@ -20,6 +20,7 @@ const (
 	MinSessionTTL     = 100 * time.Millisecond // N1
 	minLeaseTTL       = time.Millisecond       // N4
 	MaxTTL            = 24 * time.Hour         // of a session, a lease or a minimum hold
+	MaxWaited         = 30 * 24 * time.Hour    // a longer AcquireRequest.Waited counts as this
 
 	MaxNameBytes       = 1 << 10
 	MaxValueBytes      = 64 << 10
@@ -60,7 +61,8 @@ func validateAcquire(r *pb.AcquireRequest) *pb.Error {
 		checkMode(r),
 		checkOptionalTTL("ttl", r.GetTtl(), minLeaseTTL),
 		checkOptionalTTL("min_hold", r.GetMinHold(), 0),
-		checkPollTimeout(r.GetPollTimeout()),
+		checkNonNegative("poll_timeout", r.GetPollTimeout()),
+		checkNonNegative("waited", r.GetWaited()),
 		checkLatest(r),
 		checkOnce(r))
 }
@@ -177,7 +179,7 @@ func validateListEvents(r *pb.ListEventsRequest) *pb.Error {
 	return cmp.Or(
 		checkFilter("prefix", r.Prefix),
 		checkFilter("session_id", r.SessionId),
-		checkPollTimeout(r.PollTimeout))
+		checkNonNegative("poll_timeout", r.PollTimeout))
 }
 
 func validateListProblems(r *pb.ListProblemsRequest) *pb.Error {
@@ -256,9 +258,9 @@ func checkOptionalTTL(field string, d *durationpb.Duration, minimum time.Duratio
 	return checkTTL(field, d, minimum)
 }
 
-func checkPollTimeout(d *durationpb.Duration) *pb.Error {
+func checkNonNegative(field string, d *durationpb.Duration) *pb.Error {
 	if d != nil && (!d.IsValid() || d.AsDuration() < 0) {
-		return Invalid("poll_timeout", "must be a valid, non-negative duration")
+		return Invalid(field, "must be a valid, non-negative duration")
 	}
 	return nil
 }

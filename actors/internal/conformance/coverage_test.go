@@ -76,6 +76,9 @@ var specialCases = []string{
 	"N14 withdrawal lets a reader in",
 	"N14 withdraws for a rewritten record",
 	"N14 withdraws several",
+	"N15 reports an earlier wait",
+	"N15 retry with waited",
+	"N15 yields a revoked lease",
 	"T2 command exactly at a deadline",
 	"T2 command just before a deadline",
 }

@@ -78,13 +78,24 @@ func (g *liveGen) sendAcquire(c *client, req *pb.AcquireRequest) {
 	c.seq += choose[uint64](g, 1, 1, 1, 3)
 	req.SessionId = c.id
 	req.Seq = c.seq
+	g.describeWait(req)
 	c.last = req
 	g.send(c.user, req)
+}
+
+// describeWait sets the fields of N15, which may differ in a retry.
+func (g *liveGen) describeWait(req *pb.AcquireRequest) {
+	n := len(g.log)
+	req.WillWait = n%2 == 0
+	if n%3 == 0 {
+		req.Waited = durationpb.New(quantum * time.Duration(n%7))
+	}
 }
 
 // retry repeats the last acquire with identical, equivalent or different arguments.
 func (g *liveGen) retry(c *client) {
 	req := proto.CloneOf(c.last)
+	g.describeWait(req)
 	switch g.rng.IntN(24) {
 	case 0:
 		req.Lock = g.lock()
@@ -130,6 +141,7 @@ func (g *liveGen) release(c *client) {
 		Token:       token,
 		SkipMinHold: g.percent(30),
 		Expired:     token%4 == 0,
+		Yielded:     len(g.log)%2 == 0,
 	})
 	if c.last.MinHold != nil && g.percent(40) { // try to clear the minimum hold that may have started
 		req := choose[proto.Message](g,

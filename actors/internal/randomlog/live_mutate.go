@@ -46,7 +46,7 @@ func (g *liveGen) mutate(op proto.Message) proto.Message {
 		set(choose[int64](g, -1, 0, 1<<62, 1<<62+1))
 	case "limit", "max_queue":
 		set(choose[uint32](g, 1, math.MaxUint32))
-	case "ttl", "min_hold", "poll_timeout":
+	case "ttl", "min_hold", "poll_timeout", "waited":
 		duration := choose(g, boundaryDurations...)
 		set(proto.Clone(duration).ProtoReflect())
 	case "mode":

@@ -61,6 +61,7 @@ type claim struct {
 	seq      uint64
 	status   pb.AcquireStatus
 	since    time.Duration // when it was queued or granted
+	began    time.Duration // when its job began to wait (N15)
 	token    int64
 	slot     *uint32
 	deadline time.Duration // the lease's own deadline, or never

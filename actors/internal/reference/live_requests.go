@@ -94,6 +94,7 @@ func invalidField(req *pb.Request) string {
 			check("latest", r.Latest == 0 || alwaysQueues),
 			check("once", r.Once == "" || !shared),
 			check("once", r.Once == "" || checkOnce(r.Once) == ""),
+			checkDuration("waited", r.Waited, 0, never),
 			checkDuration("poll_timeout", r.PollTimeout, 0, never))
 	case *pb.Request_CancelAcquire:
 		return cmp.Or(checkSession(op.CancelAcquire), check("seq", op.CancelAcquire.Seq > 0))

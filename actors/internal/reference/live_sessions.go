@@ -79,12 +79,14 @@ func (m *Live) acquire(s *session, req *pb.AcquireRequest) *pb.Response {
 		return invalid("seq")
 	}
 
+	m.note("N15 retry with waited", retry && s.waiting() && req.Waited != nil)
 	m.note("N5 retry in "+s.last.status.String(), retry)
 	s.deadline = m.now + s.ttl
 	if !retry {
 		m.note("N5 higher seq withdraws", s.waiting())
 		m.withdraw(s, pb.AcquireStatus_ACQUIRE_STATUS_CANCELED)
-		s.last = &claim{arguments: args, session: s, seq: req.Seq, since: m.now}
+		waited := min(req.Waited.AsDuration(), 30*day)
+		s.last = &claim{arguments: args, session: s, seq: req.Seq, since: m.now, began: m.now - waited}
 		m.decide(s.last)
 	}
 	return &pb.Response{Result: &pb.Response_Acquire{Acquire: m.describeAcquire(s.last)}}
@@ -145,7 +147,7 @@ func (m *Live) cancelAcquire(s *session, req *pb.CancelAcquireRequest) *pb.Respo
 	return &pb.Response{Result: &pb.Response_CancelAcquire{CancelAcquire: resp}}
 }
 
-// release implements the first half of N7.
+// release implements the first half of N7, and N15.
 func (m *Live) release(s *session, req *pb.ReleaseRequest) *pb.Response {
 	c := withToken(ownedBy(m.leases, s), req.Lock, req.Token)
 	if c != nil {
@@ -158,7 +160,9 @@ func (m *Live) release(s *session, req *pb.ReleaseRequest) *pb.Response {
 		m.minHolds = without(m.minHolds, hold)
 	}
 	m.advanceQueues()
-	return &pb.Response{Result: &pb.Response_Release{Release: &pb.ReleaseResponse{Released: c != nil}}}
+	resp := &pb.ReleaseResponse{Released: c != nil, Revoked: c != nil && c.revoked}
+	m.note("N15 yields a revoked lease", req.Yielded && resp.Revoked)
+	return &pb.Response{Result: &pb.Response_Release{Release: resp}}
 }
 
 // renew implements the second half of N7.

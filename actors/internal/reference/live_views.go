@@ -195,12 +195,13 @@ func (m *Live) describeHolder(c *claim) *pb.Holder {
 }
 
 func (m *Live) describeWaiter(c *claim) *pb.Waiter {
+	m.note("N15 reports an earlier wait", c.began < c.since)
 	return &pb.Waiter{
 		Session:   c.session.info,
 		Mode:      c.mode,
 		Limit:     c.limit,
 		Position:  m.position(c),
-		WaitedFor: durationpb.New(m.now - c.since),
+		WaitedFor: durationpb.New(m.now - min(c.since, c.began)),
 		Latest:    c.latest,
 		Once:      c.once,
 	}
