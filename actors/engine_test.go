@@ -293,6 +293,36 @@ func TestRefusalMetrics(t *testing.T) {
 	})
 }
 
+func TestN15_MetricsCountYieldsAsWaiting(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		reader := metric.NewManualReader()
+		_, c := start(t, actors.Config{Meter: metric.NewMeterProvider(metric.WithReader(reader)).Meter("test")})
+		first := must(c.NewSession(ctx, "first"))
+		second := must(c.NewSession(ctx, "second"))
+		must(first.Acquire(ctx, "b"))
+		job := client.Job{Locks: []client.Claim{client.Lock("a"), client.Lock("b")}}
+		go c.Run(ctx, job, func(context.Context, *client.Group) error { return nil })
+		time.Sleep(time.Minute)
+		must(second.Acquire(ctx, "a"))
+		first.Close() // the job is granted b, finds a busy, yields b and waits for a
+		time.Sleep(time.Minute)
+
+		got := collect(t, reader)
+		for name, want := range map[string]float64{
+			"oldest_wait":         120,
+			"hold.duration.count": 1,
+			"refusals":            0,
+		} {
+			if got["lkactor."+name] != want {
+				t.Errorf("lkactor.%s = %v, want %v", name, got["lkactor."+name], want)
+			}
+		}
+		second.Close()
+		synctest.Wait()
+	})
+}
+
 func TestEventsAreLoggedAtALimitedRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder

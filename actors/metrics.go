@@ -132,7 +132,7 @@ func (m *metrics) observe(handle *sequencer.Handle, journal sequencer.Journal) e
 	sessions := gauge("lkactor.sessions", "{session}", "Open sessions in the cluster.")
 	waiting := gauge("lkactor.waiting", "{request}", "Queued requests in the cluster.")
 	oldestWait, err := m.meter.Float64ObservableGauge("lkactor.oldest_wait", metric.WithUnit("s"),
-		metric.WithDescription("How long the oldest queued request has waited, or 0. Only the leader reports it."))
+		metric.WithDescription("The longest that a queued job has waited in all, or 0. Only the leader reports it."))
 	errs = append(errs, err)
 	refusingHold, err := m.meter.Float64ObservableGauge("lkactor.longest_refusing_hold", metric.WithUnit("s"),
 		metric.WithDescription("The longest that a current lease had been held when it last refused an acquire, "+
@@ -252,6 +252,9 @@ func (m *metrics) recordEvent(e *lease.Event) {
 			m.waitTime.Record(ctx, time.Duration(e.Waited).Seconds(), notGranted...)
 		}
 	case lease.EventLeaseEnded:
+		if e.Cause == lease.CauseYielded {
+			return // the job was still waiting (N15)
+		}
 		if m.byCause[e.Cause] == nil {
 			m.byCause[e.Cause] = []metric.RecordOption{metric.WithAttributes(attribute.Stringer("cause", e.Cause))}
 		}

@@ -67,7 +67,7 @@ func (f *Feed) After(cmd *pb.Command, resp *pb.Response, m *machine.Machine) {
 	if r.outage != nil {
 		add(outageEvent(*r.outage, clock))
 	}
-	if e := outcomeEvent(resp, clock); e != nil {
+	if e := outcomeEvent(cmd.GetRequest(), resp, clock); e != nil {
 		addRequest(e, cmd, m)
 		add(e)
 	}
@@ -140,7 +140,7 @@ func outageEvent(o Outage, clock Clock) *pb.Event {
 }
 
 // outcomeEvent returns the event for a response that the changes of state do not show, or nil.
-func outcomeEvent(resp *pb.Response, clock Clock) *pb.Event {
+func outcomeEvent(req *pb.Request, resp *pb.Response, clock Clock) *pb.Event {
 	rejected := func(err *pb.Error) *pb.Event {
 		return &pb.Event{Type: pb.EventType_EVENT_TYPE_REJECTED, Time: clock.wall(clock.now), Error: err}
 	}
@@ -150,7 +150,9 @@ func outcomeEvent(resp *pb.Response, clock Clock) *pb.Event {
 	case *pb.Response_Acquire:
 		switch result.Acquire.Status {
 		case pb.AcquireStatus_ACQUIRE_STATUS_LOCKED:
-			return refusalEvent(result.Acquire, clock)
+			if !req.GetAcquire().GetWillWait() {
+				return refusalEvent(result.Acquire, clock)
+			}
 		case pb.AcquireStatus_ACQUIRE_STATUS_ALREADY_HELD:
 			return rejected(&pb.Error{Message: "the session already holds the lock"})
 		}

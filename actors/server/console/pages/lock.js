@@ -1,6 +1,6 @@
 import { call, ignore, isAdmin } from "../api.js";
 import { h } from "../dom.js";
-import { duration, enumText, number, timeBefore } from "../format.js";
+import { duration, enumText, number, seconds, timeBefore } from "../format.js";
 import { href } from "../route.js";
 import { rootCallout } from "../ui/chain.js";
 import { badge, card, columns, heading, icon, none, note, omitted, table, tiles } from "../ui/components.js";
@@ -9,7 +9,7 @@ import { fullName, host, metadata, pastSessionLink, sessionLink, sessionOnHost }
 import { allProblems, problemList } from "../ui/problems.js";
 import { clearMinHoldButton, revokeLeaseButton } from "../ui/revoke.js";
 import { hasVersion, skipsCard, wasSkipped, workColumns } from "../ui/skips.js";
-import { endedBadly, timeline, timelineLegend } from "../ui/timeline.js";
+import { endedBadly, timeline, timelineLegend, wasYielded } from "../ui/timeline.js";
 
 const problemsPerKind = 5;
 
@@ -39,6 +39,8 @@ export async function load({ name }) {
 
 export function view(app, { lock, intervals, problems, chain }) {
   const hasTimeline = intervals.length > 0 || lock.holderCount > 0 || lock.waiterCount > 0;
+  // A job may have waited elsewhere before it joined this queue (N15).
+  const longestWait = Math.max(...lock.waiters.map(({ waitedFor }) => seconds(waitedFor)));
   return [
     heading(fullName(lock.name), {
       parent: { text: "Locks", href: href("locks") },
@@ -52,7 +54,7 @@ export function view(app, { lock, intervals, problems, chain }) {
     tiles([
       { label: "Holders", value: number(lock.holderCount) + (lock.limit ? ` of ${number(lock.limit)}` : "") },
       { label: "Waiters", value: number(lock.waiterCount) },
-      { label: "Longest wait", value: lock.waiterCount ? duration(lock.waiters[0].waitedFor) : "–" },
+      { label: "Longest wait", value: lock.waiterCount ? duration(longestWait) : "–" },
       { label: "Last token", value: lock.lastToken },
     ]),
     lock.holderCount > 0 && holdersCard(app, lock),
@@ -123,7 +125,7 @@ function queueCard(app, lock) {
 }
 
 function historyCard(app, lock, intervals) {
-  const isListed = (interval) => interval.cause !== "CAUSE_UNSPECIFIED" && !wasSkipped(interval);
+  const isListed = (interval) => interval.cause !== "CAUSE_UNSPECIFIED" && !wasSkipped(interval) && !wasYielded(interval);
   const ended = intervals.filter(isListed).reverse();
   if (!ended.length) return card("History", null, note("No lease has ended recently."));
   const outcome = (interval) => {

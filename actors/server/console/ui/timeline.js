@@ -28,6 +28,9 @@ const shortToken = (token) => (token.length > 5 ? `…${token.slice(-3)}` : toke
 /** Reports whether an interval ended involuntarily. */
 export const endedBadly = ({ cause, revoked }) => revoked || /EXPIRED|REVOKED|VICTIM/.test(cause);
 
+/** Reports whether an interval is a lease that was only part of its job's wait (N15). */
+export const wasYielded = ({ cause, revoked }) => cause === "CAUSE_YIELDED" && !revoked;
+
 /**
  * Returns a chart of a lock's past and current holders and waiters. Times are in seconds before
  * now.
@@ -35,7 +38,7 @@ export const endedBadly = ({ cause, revoked }) => revoked || /EXPIRED|REVOKED|VI
 export function timeline(lock, intervals, rejectedWrites) {
   const past = intervals.map((interval) => {
     const end = seconds(interval.endedAgo);
-    const token = interval.token !== "0" && interval.token;
+    const token = interval.token !== "0" && !wasYielded(interval) && interval.token;
     let tone = "waiting";
     if (token) tone = endedBadly(interval) ? "bad" : "held";
     return { ...interval, token, tone, start: end + seconds(interval.duration), end };
@@ -59,6 +62,7 @@ export function timeline(lock, intervals, rejectedWrites) {
     const action = token ? `Held token ${token}` : "Waited";
     let title = `${action} for ${duration(start - end)}`;
     if (!token && hasVersion(bar) && start > end) title += ", counting any requests that it replaced";
+    if (wasYielded(bar)) title += " for another lock, and yielded this one unused";
     const style = { ...at(end), width: percent((start - end) / span) };
     const writes = rejectedWrites.filter((write) => write.token === token && secondsSince(write.time) < span);
     return [

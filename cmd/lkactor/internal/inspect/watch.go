@@ -89,6 +89,8 @@ func formatEvent(e *pb.Event) string {
 	switch s := e.Successor; {
 	case e.Cause == pb.Cause_CAUSE_DONE:
 		fmt.Fprintf(&text, " (skipped, already done for %s)", escape.Terminal(e.Once))
+	case e.Cause == pb.Cause_CAUSE_YIELDED:
+		text.WriteString(" (unused, its job is waiting for another lock)")
 	case s.GetSession() != nil:
 		fmt.Fprintf(&text, " (replaced by version %d of %s)", s.Latest, cli.SessionLabel(s.Session))
 	case s != nil:

@@ -102,6 +102,7 @@ var symbols = []symbol{
 	{trace.Released, "released", "M-3 0a3 3 0 1 0 6 0a3 3 0 1 0-6 0Z"},
 	{trace.Expired, "expired", "M-8-4.5H0V4.5Z"},
 	{trace.Withdrawn, "left the queue", "M-4 0H4"},
+	{trace.Yielded, "yielded unused", "M2.5-4L-2 0L2.5 4"},
 	{trace.Replaced, "replaced", "M0 5V-5M-4-1L0-5L4-1"},
 	{trace.Skipped, "skipped", "M-4-4L2 0L-4 4ZM4-4V4"},
 	{trace.Revoked, "revoked", "M0-4L4 0L0 4L-4 0Z"},
@@ -206,13 +207,18 @@ func (c *Chart) updateBar(e *trace.Event, text string, visible bool) *bar {
 			b.To = e.Expires.Seconds()
 		}
 		return b
-	case trace.Queued, trace.Granted, trace.Released, trace.Expired, trace.Withdrawn, trace.Replaced, trace.Skipped:
+	case trace.Queued, trace.Granted, trace.Released, trace.Yielded, trace.Expired,
+		trace.Withdrawn, trace.Replaced, trace.Skipped:
 		delete(c.open, key)
 	default:
 		return nil
 	}
 
 	if b != nil && visible {
+		if e.Kind == trace.Yielded {
+			b.Wait = true
+			b.Label = b.Client + " waits for another lock"
+		}
 		b.To = e.At.Seconds()
 		b.Events = append(b.Events, text)
 		c.lane(e.Lock).Bars = append(c.lane(e.Lock).Bars, b)

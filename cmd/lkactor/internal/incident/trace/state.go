@@ -60,7 +60,7 @@ func (s *State) Add(e *Event) {
 			successor.order = min(successor.order, c.order)
 		}
 		delete(s.claims, key)
-	case Released, Expired, Withdrawn, Skipped, MinHoldEnded:
+	case Released, Yielded, Expired, Withdrawn, Skipped, MinHoldEnded:
 		delete(s.claims, key)
 	case Renewed, Revoked:
 		if c := s.claims[key]; c != nil {

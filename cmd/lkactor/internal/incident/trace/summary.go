@@ -90,6 +90,9 @@ func (s *Summary) String() string {
 			totals = append(totals, english.Plural(n, string(kind)+" request", ""))
 		}
 	}
+	if n := s.counts[Yielded]; n > 0 {
+		totals = append(totals, english.Plural(n, "grant", "")+" yielded unused")
+	}
 	lines := []string{s.Scope(), strings.Join(totals, ", ")}
 	if s.Partial {
 		lines = []string{strings.Join([]string{expiries, staleWrites, deadlocks}, ", ")}
