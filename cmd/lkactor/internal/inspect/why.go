@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/dustin/go-humanize/english"
 	"github.com/spf13/cobra"
 
 	"github.com/leasekeeper/lkactor/actors/client"
@@ -19,9 +20,15 @@ import (
 // maxChainIndent limits the indentation of a long wait chain, in levels.
 const maxChainIndent = 8
 
+// Without --all, these limit the lines of the wait chains and of the sessions behind them.
+const (
+	maxChainLines   = 40
+	maxBlockedLines = 15
+)
+
 // NewWhy returns the command "lkactor why".
 func NewWhy() *cobra.Command {
-	var onlySession, onlyLock bool
+	var onlySession, onlyLock, all bool
 	cmd := &cobra.Command{
 		Use:   "why [SESSION-OR-LOCK]",
 		Short: "Find the job that blocks the others",
@@ -29,7 +36,8 @@ func NewWhy() *cobra.Command {
 for, and so on. The argument is a session ID, a session name (--name of
 'lkactor run') or a lock name. The output ends with the other sessions that it
 blocks, directly or through other sessions. Below the root blocker is the
-command that revokes exactly its lease.
+command that revokes exactly its lease. Long output is shortened to about 60
+lines, unless you add --all or --json.
 
 Without an argument, list up to 10 root blockers: the sessions that others wait
 for and that are not waiting themselves. The one with the LONGEST WAIT behind it
@@ -48,38 +56,14 @@ the job's usual duration, the job probably hangs.`,
 	}
 	cmd.Flags().BoolVar(&onlySession, "session", false, "treat the argument as a session ID or name")
 	cmd.Flags().BoolVar(&onlyLock, "lock", false, "treat the argument as a lock name")
+	cmd.Flags().BoolVar(&all, "all", false, "do not shorten the output for a session or lock")
 	out := cli.NewReporter(cmd)
 	return cli.ClientCommand(cmd, func(ctx context.Context, c *client.Client, args []string) error {
 		if len(args) == 0 {
 			return printOverview(ctx, c, out)
 		}
-		tree := &waitTree{
-			client:   c,
-			locks:    make(map[string]cli.APIJSON),
-			expanded: make(map[string]bool),
-			listed:   make(map[string]bool),
-		}
-		var denied error // set if the user may not see a lock of this name; it may still name a session
-		if onlyLock || !onlySession {
-			if err := tree.addLock(ctx, args[0], 0); errors.Is(err, client.ErrPermissionDenied) {
-				denied = err
-			} else if err != nil {
-				return err
-			}
-		}
-		if onlySession || !onlyLock {
-			if err := tree.addSessions(ctx, args[0]); err != nil {
-				return err
-			}
-		}
-		if tree.text.Len() == 0 {
-			return errors.Join(notInUseError(args[0], onlyLock), denied)
-		}
-
-		if err := tree.addRefusals(ctx); err != nil {
-			return err
-		}
-		if err := tree.addBlocked(ctx, args[0]); err != nil {
+		tree := newWaitTree(c, all || out.JSON)
+		if err := tree.build(ctx, args[0], onlySession, onlyLock); err != nil {
 			return err
 		}
 		text := strings.TrimSuffix(tree.text.String(), "\n")
@@ -92,13 +76,16 @@ the job's usual duration, the job probably hangs.`,
 }
 
 // notInUseError returns the error for a name that matches nothing. Its job may have ended.
-func notInUseError(name string, isLock bool) error {
-	flag := "--client"
-	if isLock {
-		flag = "--lock"
+func notInUseError(name string, isSession, isLock bool) error {
+	word := shellWord(name, "NAME")
+	var hints string
+	if isLock || !isSession {
+		hints += "\nFor a lock that is free now, run: lkactor explain --lock " + word
 	}
-	return fmt.Errorf("found no open session or lock in use named %q\nFor a job that has ended, run: lkactor explain %s %s",
-		name, flag, shellWord(name, "NAME"))
+	if isSession || !isLock {
+		hints += "\nFor a job that has ended, run: lkactor explain --client " + word
+	}
+	return fmt.Errorf("found no open session or lock in use named %q%s", name, hints)
 }
 
 // printOverview prints the root blockers, and then the leases that have refused requests.
@@ -109,20 +96,85 @@ func printOverview(ctx context.Context, c *client.Client, out *cli.Reporter) err
 	return printRefusingLeases(ctx, c, out)
 }
 
-// A waitTree renders part of the wait-for graph as indented text.
+// A waitTree renders part of the wait-for graph as indented text. Once the text is full, it sends
+// only the requests that it needs to find a root blocker.
 type waitTree struct {
 	client   *client.Client
 	text     bytes.Buffer
 	locks    map[string]cli.APIJSON // all locks in the text, by name
 	expanded map[string]bool        // locks whose holders are in the text
 	listed   map[string]bool        // IDs of the sessions whose waits are in the text
-	sessions []string               // IDs of the sessions that the user asked about
+	sessions []string               // IDs of the sessions that the user asked about; those in the text come first
 	lock     *pb.Lock               // the lock that the user asked about, or nil
 	blocker  *blocker               // the first root blocker found, or nil
 	refusing []cli.APIJSON          // the refusing leases in the text
+
+	all             bool // the text has no limit
+	chainLines      int  // including those that were left out
+	omittedSessions int
 }
 
+func newWaitTree(c *client.Client, all bool) *waitTree {
+	return &waitTree{
+		client:   c,
+		all:      all,
+		locks:    make(map[string]cli.APIJSON),
+		expanded: make(map[string]bool),
+		listed:   make(map[string]bool),
+	}
+}
+
+// build adds everything about the lock and the sessions of the given name.
+func (t *waitTree) build(ctx context.Context, name string, onlySession, onlyLock bool) error {
+	var denied error // set if the user may not see a lock of this name; it may still name a session
+	if onlyLock || !onlySession {
+		if err := t.addLock(ctx, name, 0); errors.Is(err, client.ErrPermissionDenied) {
+			denied = err
+		} else if err != nil {
+			return err
+		}
+	}
+	if onlySession || !onlyLock {
+		if err := t.addSessions(ctx, name); err != nil {
+			return err
+		}
+	}
+	if t.text.Len() == 0 {
+		return errors.Join(notInUseError(name, onlySession, onlyLock), denied)
+	}
+
+	t.addOmissions()
+	if err := t.addRefusals(ctx); err != nil {
+		return err
+	}
+	return t.addBlocked(ctx, name)
+}
+
+func (t *waitTree) isFull() bool { return !t.all && t.chainLines >= maxChainLines }
+
+// addOmissions says what the wait chains lack.
+func (t *waitTree) addOmissions() {
+	if n := t.chainLines - maxChainLines; t.isFull() && n > 0 {
+		t.addOmission(0, "at least "+english.Plural(n, "more line", "")+" of holders and waits")
+	}
+	if t.omittedSessions > 0 {
+		t.addOmission(0, english.Plural(t.omittedSessions, "more session", "")+" with this name")
+	}
+}
+
+func (t *waitTree) addOmission(depth int, what string) {
+	t.print(depth, "(%s not shown; add --all to see more)", what)
+}
+
+// line adds a line to the wait chains, or only counts it if they are full.
 func (t *waitTree) line(depth int, format string, args ...any) {
+	if !t.isFull() {
+		t.print(depth, format, args...)
+	}
+	t.chainLines++
+}
+
+func (t *waitTree) print(depth int, format string, args ...any) {
 	indent := strings.Repeat("  ", min(depth, maxChainIndent))
 	fmt.Fprintf(&t.text, indent+format+"\n", args...)
 }
@@ -148,8 +200,21 @@ func (t *waitTree) addSessions(ctx context.Context, idOrName string) error {
 	if err != nil {
 		return err
 	}
+	if len(sessions) > maxChainLines/2 {
+		// They may not all fit, and the user wants to know about those that wait.
+		isWaiting := func(s *pb.Session) bool { return s.WaitingFor != "" }
+		others := slices.DeleteFunc(slices.Clone(sessions), isWaiting)
+		sessions = slices.DeleteFunc(sessions, func(s *pb.Session) bool { return !isWaiting(s) })
+		sessions = append(sessions, others...)
+	}
 	for _, s := range sessions {
 		t.sessions = append(t.sessions, s.Info.Id)
+		if t.isFull() {
+			t.omittedSessions++
+			if t.blocker != nil || s.WaitingFor == "" {
+				continue
+			}
+		}
 		if s.WaitingFor != "" {
 			if _, err := t.addChain(ctx, s.Info.Id, 0); err != nil {
 				return err
@@ -158,6 +223,10 @@ func (t *waitTree) addSessions(ctx context.Context, idOrName string) error {
 		}
 		t.line(0, "%s is not waiting (%s)", cli.SessionLabel(s.Info), cli.SessionDetails(s.Info))
 		for _, l := range s.Leases {
+			if t.isFull() {
+				t.chainLines++
+				continue
+			}
 			if err := t.addLock(ctx, l.Lock, 1); err != nil {
 				return err
 			}
@@ -185,8 +254,13 @@ func (t *waitTree) addLock(ctx context.Context, name string, depth int) error {
 	if lock.MinHold != nil {
 		t.line(depth, "%s is %s", name, cli.FormatMinHold(lock.MinHold))
 	}
+	foundRoot := false
 	for _, h := range lock.Holders {
+		omitted := t.isFull()
 		t.line(depth, "%s is %s", name, cli.FormatHolder(h))
+		if omitted && (foundRoot || t.blocker != nil) {
+			continue
+		}
 		if h.Circular {
 			t.addCircular(h, depth+1)
 			continue
@@ -197,9 +271,14 @@ func (t *waitTree) addLock(ctx context.Context, name string, depth int) error {
 		}
 		if waiting {
 			candidates = slices.DeleteFunc(candidates, func(b *blocker) bool { return b.holder == h })
+		} else {
+			foundRoot = true
 		}
 	}
 	for _, w := range lock.Waiters {
+		if t.isFull() {
+			break // addBlocked reports the others
+		}
 		t.addWaiter(lock, w, depth)
 	}
 	if depth == 0 && lock.WaiterCount > 0 && len(candidates) > 0 {
@@ -215,7 +294,9 @@ func (t *waitTree) addCircular(h *pb.Holder, depth int) {
 }
 
 func (t *waitTree) addWaiter(lock *pb.Lock, w *pb.Waiter, depth int) {
-	t.listed[w.Session.Id] = true
+	if !t.isFull() {
+		t.listed[w.Session.Id] = true
+	}
 	t.line(depth, "%s has waited %v for %s, position %d",
 		cli.SessionLabel(w.Session), cli.Rounded(w.WaitedFor), escape.Terminal(lock.Name), w.Position)
 }
@@ -239,28 +320,42 @@ func (t *waitTree) addBlocked(ctx context.Context, name string) error {
 		start = append(start, held[id]...)
 	}
 
-	var lines []string
-	for _, lock := range queuesBehind(start, held) {
+	lines, omitted := t.describeBlocked(queuesBehind(start, held))
+	if len(lines) > 0 {
+		t.print(0, "\nalso waiting behind %s:", escape.Terminal(name))
+	}
+	for _, line := range lines {
+		t.print(1, "%s", line)
+	}
+	if omitted > 0 {
+		t.addOmission(1, english.Plural(omitted, "more waiting session", ""))
+	}
+	return nil
+}
+
+// describeBlocked returns lines for the waiters of locks that are not in the text, and the number
+// of those waiters for which it has no room.
+func (t *waitTree) describeBlocked(locks []*pb.Lock) (lines []string, omitted int) {
+	add := func(waiters int, format string, args ...any) {
+		if t.all || len(lines) < maxBlockedLines {
+			lines = append(lines, fmt.Sprintf(format, args...))
+		} else {
+			omitted += waiters
+		}
+	}
+	for _, lock := range locks {
 		t.noteLock(lock)
+		name := escape.Terminal(lock.Name)
 		for _, w := range lock.Waiters {
 			if !t.listed[w.Session.Id] {
-				line := fmt.Sprintf("%s has waited %v for %s%s",
-					cli.SessionLabel(w.Session), cli.Rounded(w.WaitedFor), escape.Terminal(lock.Name), heldBy(lock))
-				lines = append(lines, line)
+				add(1, "%s has waited %v for %s%s", cli.SessionLabel(w.Session), cli.Rounded(w.WaitedFor), name, heldBy(lock))
 			}
 		}
 		if n := int(lock.WaiterCount) - len(lock.Waiters); n > 0 {
-			lockName := escape.Terminal(lock.Name)
-			lines = append(lines, fmt.Sprintf("(%d more waiters for %s not shown)", n, lockName))
+			add(n, "(%d more waiters for %s not shown)", n, name)
 		}
 	}
-	if len(lines) > 0 {
-		t.line(0, "\nalso waiting behind %s:", escape.Terminal(name))
-	}
-	for _, line := range lines {
-		t.line(1, "%s", line)
-	}
-	return nil
+	return lines, omitted
 }
 
 // heldBy returns a clause that names the first holder of lock and counts the others.
@@ -317,7 +412,11 @@ func (t *waitTree) addLink(
 		t.noteBlocker(blockersOf(lock)[0])
 	}
 	for _, h := range lock.Holders {
+		omitted := t.isFull()
 		t.line(depth+1, "%s is %s", name, cli.FormatHolder(h))
+		if omitted && t.blocker != nil {
+			continue
+		}
 		next := slices.IndexFunc(chain.Links, func(l *pb.GetWaitChainResponse_Link) bool {
 			return l.Waiter.Session.Id == h.Session.Id
 		})

@@ -50,7 +50,7 @@ func (t *waitTree) addRefusals(ctx context.Context) error {
 	if t.lock != nil {
 		requests = append(requests, &pb.ListProblemsRequest{Lock: t.lock.Name})
 	}
-	for _, id := range t.sessions {
+	for _, id := range t.sessions[:len(t.sessions)-t.omittedSessions] {
 		requests = append(requests, &pb.ListProblemsRequest{SessionId: id})
 	}
 
@@ -67,7 +67,7 @@ func (t *waitTree) addRefusals(ctx context.Context) error {
 			}
 			seen[l.Lock] = true
 			t.refusing = append(t.refusing, cli.APIJSON{Message: l})
-			t.line(0, "%s has refused %s for %s, most recently %v ago, when it had held the lock for %v",
+			t.print(0, "%s has refused %s for %s, most recently %v ago, when it had held the lock for %v",
 				cli.SessionLabel(l.Session), english.Plural(int(l.Refusals), "request", ""),
 				escape.Terminal(l.Lock), cli.Rounded(l.RefusedAgo), cli.Rounded(l.HeldFor))
 		}

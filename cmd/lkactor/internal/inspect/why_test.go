@@ -1,0 +1,101 @@
+package inspect
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/sequencer/machine"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/query"
+)
+
+// A convoy is a service that answers queries about a fixed state, and counts them.
+type convoy struct {
+	*machine.Machine
+	queries int
+}
+
+func (c *convoy) RoundTrip(_ context.Context, req *pb.Request) (*pb.Response, error) {
+	c.queries++
+	if req.GetListProblems() != nil {
+		return &pb.Response{Result: &pb.Response_ListProblems{ListProblems: new(pb.ListProblemsResponse)}}, nil
+	}
+	resp, _ := query.Answer(c.Reader(), req, c.Now(), access.Local())
+	return resp, nil
+}
+
+// add opens a session that acquires locks. The lock "pool" is shared.
+func (c *convoy) add(name string, locks ...string) {
+	id := fmt.Sprint("id", c.Stats().SessionsOpened)
+	apply := func(req *pb.Request) { c.Apply(&pb.Command{NewSessionId: id, Kind: &pb.Command_Request{Request: req}}) }
+	apply(&pb.Request{Op: &pb.Request_OpenSession{OpenSession: &pb.OpenSessionRequest{Name: name}}})
+	for i, lock := range locks {
+		req := &pb.AcquireRequest{SessionId: id, Seq: uint64(i + 1), Lock: lock}
+		if lock == "pool" {
+			req.Mode = pb.Mode_MODE_SHARED
+		}
+		apply(&pb.Request{Op: &pb.Request_Acquire{Acquire: req}})
+	}
+}
+
+func TestWhyShortensAConvoy(t *testing.T) {
+	service := &convoy{Machine: machine.NewLive()}
+	service.add("slow", "table", "link0")
+	for i := range 200 {
+		service.add("job", fmt.Sprint("own", i))
+		service.add(fmt.Sprint("chained", i), fmt.Sprint("link", i+1), fmt.Sprint("link", i))
+	}
+	for range 3000 {
+		service.add("job", "pool", "table")
+	}
+	c := client.New(service)
+	defer c.Close()
+
+	for name, omission := range map[string]string{
+		"table":      "2,946 more waiting sessions",
+		"job":        "3,161 more sessions with this name",
+		"pool":       "more lines of holders and waits",
+		"chained199": "at least 360 more lines of holders and waits",
+	} {
+		t.Run(name, func(t *testing.T) {
+			service.queries = 0
+			short := newWaitTree(c, false)
+			if err := short.build(t.Context(), name, false, false); err != nil {
+				t.Fatal(err)
+			}
+			text := short.text.String()
+			if strings.Count(text, "\n") > 60 || !strings.Contains(text, omission+" not shown; add --all") {
+				t.Errorf("want at most 60 lines that mention %q, got\n%s", omission, text)
+			}
+			if short.blocker == nil || short.blocker.session().Name != "slow" {
+				t.Errorf("the root blocker is %v, want slow", short.blocker)
+			}
+			if service.queries > 150 {
+				t.Errorf("sent %d queries, want at most 150", service.queries)
+			}
+
+			full := newWaitTree(c, true)
+			if err := full.build(t.Context(), name, false, false); err != nil {
+				t.Fatal(err)
+			}
+			if text := full.text.String(); strings.Count(text, "\n") < 400 || strings.Contains(text, "--all") {
+				t.Errorf("with --all, got\n%s", text)
+			}
+		})
+	}
+}
+
+func TestWhyHintsAtEachPossibleKindOfName(t *testing.T) {
+	for _, only := range []struct{ session, lock bool }{{}, {session: true}, {lock: true}} {
+		text := notInUseError("x", only.session, only.lock).Error()
+		offersLock := strings.Contains(text, "explain --lock x")
+		offersClient := strings.Contains(text, "explain --client x")
+		if offersLock == only.session || offersClient == only.lock {
+			t.Errorf("%+v: got %q", only, text)
+		}
+	}
+}
