@@ -25,7 +25,7 @@ var (
 	readsFlag     = flag.Int("reads", 2, "Scheduler: the number of other tables that each job reads")
 	poolFlag      = flag.Int("pool", 16, "Scheduler: the size of the pool, of which each job needs one slot")
 	capFlag       = flag.Int("cap", 0, "Scheduler: the most jobs that are spawned at once (default: no limit)")
-	workFlag      = flag.Duration("work", time.Second, "Scheduler: the mean duration of a job's work")
+	workFlag      = flag.Duration("duration", time.Second, "Scheduler: the mean duration of a job's work")
 	keepOrderFlag = flag.Bool("keep-order", false, "Scheduler: set KeepOrder for all jobs")
 )
 
@@ -67,7 +67,7 @@ func workloadFromFlags(slow bool) workload {
 func (w workload) validate() error {
 	switch {
 	case w.Jobs < 1 || w.Tables < 1 || w.Pool < 1 || w.Work <= 0:
-		return errors.New("-jobs, -tables, -pool and -work must be positive")
+		return errors.New("-jobs, -tables, -pool and -duration must be positive")
 	case w.Reads < 0 || w.Reads >= w.Tables:
 		return fmt.Errorf("-reads must be between 0 and %d, because a job also writes one of the -tables", w.Tables-1)
 	case w.Cap < 0:

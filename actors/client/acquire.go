@@ -20,8 +20,8 @@ const maxPoll = 20 * time.Second
 // in the order of their arrival. Concurrent calls on one session take turns.
 //
 // ctx limits only the wait. Once ctx is done, Acquire returns and withdraws the request in the
-// background. The error matches ctx.Err(), and after a deadline also [ErrLocked] if the service had
-// reported the request as queued.
+// background. The error matches ctx.Err(), and after a deadline also [ErrLocked] if the service has
+// recently reported the request as queued.
 //
 // Acquire returns [ErrAlreadyHeld] instead of waiting for a session that encloses the call. That is
 // the session of a lease or group from whose context ctx is derived, as inside [Client.WithLock],
@@ -44,10 +44,10 @@ func (s *Session) acquireOne(
 	if err := c.checkWithoutWork(); err != nil {
 		return nil, err
 	}
-	w := s.client.newWait(s.name)
+	w := s.client.newWait(s.name, s.ttl)
 	l, err := acquire(ctx, &acquisition{Claim: c, wait: w})
 	if err != nil {
-		return nil, err
+		return nil, w.blame(err)
 	}
 	w.succeeded(l)
 	return l, nil
@@ -62,6 +62,8 @@ type acquisition struct {
 	// onStall, if not nil, is called once, when the request has stayed at one position for patience.
 	// An error ends the request.
 	onStall func(context.Context) error
+	// impatient makes the request count as stalled even while its queue moves.
+	impatient bool
 
 	position uint32    // in the queue, as of the last poll that found it there
 	moved    time.Time // when it was sent, or first found at that position
@@ -90,10 +92,10 @@ func (a *acquisition) limit(timeout time.Duration) time.Duration {
 // queued handles a response that has found the request in its queue.
 func (a *acquisition) queued(ctx context.Context, resp *pb.AcquireResponse) error {
 	a.wait.queued(a.Claim, resp)
-	if resp.Position != a.position {
-		a.position = resp.Position
+	if resp.Position != a.position && !a.impatient {
 		a.moved = time.Now()
 	}
+	a.position = resp.Position
 	onStall := a.onStall
 	if onStall == nil || time.Since(a.moved) < patience {
 		return nil
@@ -180,10 +182,6 @@ func (s *Session) awaitGrant(ctx context.Context, a *acquisition) (l *Lease, las
 	for {
 		r, err := s.sendPoll(ctx, req, a.limit(timeout))
 		if err != nil {
-			wasQueued := last.GetStatus() == pb.AcquireStatus_ACQUIRE_STATUS_QUEUED
-			if ctx.Err() != nil && wasQueued {
-				err = lockedIfTimeout(err)
-			}
 			return nil, last, err
 		}
 		timeout = s.pollTimeout()

@@ -43,6 +43,7 @@ type backlog struct {
 	requests int // for the Locks of jobs, in progress
 	ready    *entrants
 	lines    map[string]*line // by lock, while it has requests or entrants
+	holding  bool             // a line may have entrants
 	loggedAt time.Time
 }
 
@@ -66,12 +67,22 @@ type entrant struct {
 	lock  string    // of the line that it is in, or was in last
 }
 
-// entrants is a set that is ordered by ticket. It has at most one entry for each blocked goroutine.
+// entrants is an ordered set. It has at most one entry for each blocked goroutine.
 type entrants = btree.BTreeG[*entrant]
 
 func newEntrants() *entrants {
 	const degree = 8
-	return btree.NewG(degree, func(a, b *entrant) bool { return a.ticket < b.ticket })
+	return btree.NewG(degree, (*entrant).before)
+}
+
+// before reports whether e goes first. A caller that never waits in a line needs a prompt answer, or
+// holds other locks meanwhile, so it does not queue behind a burst either.
+func (e *entrant) before(other *entrant) bool {
+	urgent, otherUrgent := len(e.claims) == 0, len(other.claims) == 0
+	if urgent != otherUrgent {
+		return urgent
+	}
+	return e.ticket < other.ticket
 }
 
 func (e *entrant) join(queue *entrants) {
@@ -139,6 +150,13 @@ func (b *backlog) endRequest(lock string, t ticket) {
 	l.requests = slices.Delete(l.requests, i, i+1)
 	b.requests--
 	b.advance(lock)
+	// Once the backlog is over, it also ends for the locks whose queues stand still.
+	if b.holding && b.requests < manyRequests/2 {
+		b.holding = false
+		for other := range b.lines {
+			b.advance(other)
+		}
+	}
 	b.dispatch()
 }
 
@@ -178,6 +196,7 @@ func (b *backlog) hold(e *entrant, lock string) {
 	if l.waiting == nil {
 		l.waiting = newEntrants()
 	}
+	b.holding = true
 	e.lock = lock
 	e.join(l.waiting)
 	if time.Since(b.loggedAt) >= backlogLogInterval {

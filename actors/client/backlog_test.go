@@ -65,6 +65,7 @@ func TestBacklogCostsABoundedNumberOfRequests(t *testing.T) {
 			await := startBacklog(t, func() *client.Client { return c },
 				func(i int) string { return fmt.Sprint(i, " z", i%queues) })
 			wantEqual(t, "opens before the first response", requests.Load(), 128)
+			wantBetween(t, "time for an urgent open", elapsed(func() { open(t, c, "urgent") }), 0, 2*time.Millisecond)
 
 			time.Sleep(3 * time.Second)
 			requests.Store(0)
@@ -82,7 +83,7 @@ func TestBacklogCostsABoundedNumberOfRequests(t *testing.T) {
 }
 
 func TestJobsKeepTheirOutcomesDuringABacklog(t *testing.T) {
-	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
 		holder := open(t, c, "holder")
 		held := acquire(t, holder, "L")
 		await := startBacklog(t, func() *client.Client { return c }, func(int) string { return "L" })
@@ -110,9 +111,27 @@ func TestJobsKeepTheirOutcomesDuringABacklog(t *testing.T) {
 		wantOtherError(t, err, client.ErrLocked)
 
 		holder.Detach() // keeps the lock from passing on
+		startSlowJob(t, c, defaultTTL, time.Second)
 		check(t, c.Close())
 		await(client.ErrClosed)
+		wantEqual(t, "sessions after Close", countSessions(t, engine.Client()), 1)
 		wantEqual(t, "locks that the backlog remembers", c.NumLines(), 0)
+	})
+}
+
+func TestJobsBehindAStuckLockReachTheServiceOnceTheBacklogIsOver(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		holder := open(t, c, "holder")
+		busy := acquire(t, holder, "busy")
+		acquire(t, holder, "stuck")
+		await := startBacklog(t, func() *client.Client { return c }, func(int) string { return "busy" })
+		for range 50 {
+			startRun(t.Context(), c, client.Job{Locks: claims("stuck")})
+		}
+		check(t, busy.Release(t.Context()))
+		await(nil)
+		synctest.Wait()
+		wantEqual(t, "sessions", countSessions(t, c), 1+50)
 	})
 }
 

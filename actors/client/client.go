@@ -105,6 +105,12 @@ func newClient(t *transport.Client, l limits) *Client {
 // calls fail with [ErrClosed], except that another Close returns the same result.
 func (c *Client) Close() error { return c.closeOnce.do(c.close) }
 
+func (c *Client) isClosing() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.sessions == nil
+}
+
 func (c *Client) close() error {
 	c.mu.Lock()
 	sessions := slices.Collect(maps.Keys(c.sessions))

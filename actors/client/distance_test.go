@@ -48,7 +48,7 @@ func dialAtDistance(t *testing.T, distance time.Duration) *Client {
 		t.Fatal(err)
 	}
 	t.Cleanup(dialed.Close)
-	return newClient(dialed, nil)
+	return newClient(dialed, newLimits(nil))
 }
 
 func TestTTLThatIsTooShortForTheDistanceIsReportedOnce(t *testing.T) {
@@ -112,7 +112,7 @@ func TestDialedSessionsSpreadTheirKeepAlives(t *testing.T) {
 }
 
 func TestStallDuringAKeepAliveIsNamed(t *testing.T) {
-	s := &Session{client: newClient(transport.New(nil), nil), ttl: 15 * time.Second}
+	s := &Session{client: newClient(transport.New(nil), newLimits(nil)), ttl: 15 * time.Second}
 	s.keepAlive.succeeded = time.Now().Add(-time.Minute)
 	s.keepAlive.status = func() (time.Duration, error) { return 50 * time.Second, nil }
 	if gap := s.describeGap(); !strings.HasSuffix(gap, "stalled for at least 50s") {

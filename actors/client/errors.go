@@ -77,15 +77,6 @@ type AcquireError struct {
 	Err      error
 }
 
-// lockedIfTimeout returns the error of a wait for a busy lock that its context has ended. Only a
-// timeout matches ErrLocked, because an interrupted job must not pass for one that was turned away.
-func lockedIfTimeout(err error) error {
-	if errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("%w: %w", err, ErrLocked)
-	}
-	return err
-}
-
 func notRecorded(value string, cause error) error {
 	return fmt.Errorf("the work succeeded, but %q %w, so it may be repeated: %w", value, ErrNotRecorded, cause)
 }

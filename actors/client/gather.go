@@ -53,6 +53,7 @@ func (ga *gatherer) gather(ctx context.Context, g *Group) error {
 		mayYield := !ga.ordered && ga.yields < maxYields
 		if mayYield && slices.ContainsFunc(held, isHeld) {
 			a.onStall = func(ctx context.Context) error { return ga.yield(ctx, held) }
+			a.impatient = slices.ContainsFunc(held, countsFromGrant)
 		}
 
 		l, err := ga.acquire(ctx, g, a)
@@ -67,6 +68,9 @@ func (ga *gatherer) gather(ctx context.Context, g *Group) error {
 	}
 	return nil
 }
+
+// countsFromGrant reports whether a wait would use up the ExpireAfter or MinHold of l, which may be nil.
+func countsFromGrant(l *Lease) bool { return l != nil && (l.ownTTL || l.minHold) }
 
 // first returns the index of the claim to begin with, or -1 if there are none. It prefers the one
 // with Once, so that a job whose work is done waits for no other lock.

@@ -43,9 +43,9 @@ func TestJobYieldsUnlessItMustKeepItsOrder(t *testing.T) {
 				b := acquire(t, open(t, c, "other"), "B")
 				locks := []client.Claim{client.Lock("A", test.option), client.Lock("B")}
 				result := startRun(t.Context(), c, client.Job{Name: "job", Locks: locks, KeepOrder: test.keepOrder})
-				time.Sleep(time.Second)
+				time.Sleep(900 * time.Millisecond)
 				wantLock(t, c, "A", "job")
-				time.Sleep(time.Second)
+				time.Sleep(1100 * time.Millisecond)
 				wantLock(t, c, "A", test.holder)
 				wantLock(t, c, "B", "other <job")
 				check(t, b.Release(t.Context()))
@@ -55,14 +55,19 @@ func TestJobYieldsUnlessItMustKeepItsOrder(t *testing.T) {
 	}
 }
 
-func TestJobKeepsItsLocksInAQueueThatMoves(t *testing.T) {
-	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
-		for range 20 {
-			startAcquire(t.Context(), open(t, c, "other"), "B", client.ExpireAfter(900*time.Millisecond))
-		}
-		g, _ := startWork(t, c, claims("A B")...)
-		wantEqual(t, "token of A", g.Lease("A").Token(), 1)
-	})
+func TestJobKeepsItsLocksInAQueueThatMovesUnlessTheirTimeRuns(t *testing.T) {
+	for _, test := range []struct {
+		option client.Option
+		token  client.Token
+	}{{nil, 1}, {client.ExpireAfter(time.Minute), 2}, {client.MinHold(time.Minute), 2}} {
+		inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+			for range 20 {
+				startAcquire(t.Context(), open(t, c, "other"), "B", client.ExpireAfter(900*time.Millisecond))
+			}
+			g, _ := startWork(t, c, client.Lock("A", test.option), client.Lock("B"))
+			wantEqual(t, "token of A", g.Lease("A").Token(), test.token)
+		})
+	}
 }
 
 func TestJobYieldsLaterLockBeforeItWaitsForEarlierOne(t *testing.T) {

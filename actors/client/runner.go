@@ -95,7 +95,7 @@ func (r *runner) begin(ctx context.Context) (*Group, error) {
 		defer cancel()
 	}
 
-	w := r.client.newWait(r.job.Name)
+	w := r.client.newWait(r.job.Name, cmp.Or(r.job.TTL, defaultSessionTTL))
 	ga := &gatherer{claims: r.job.Locks, ordered: keepsOrder(&r.job), wait: w, ticket: r.ticket}
 	slowAttempts := 0
 	for {
@@ -110,8 +110,8 @@ func (r *runner) begin(ctx context.Context) (*Group, error) {
 		}
 		if errors.Is(err, ErrDeadlock) {
 			r.pauseAsVictim(waitCtx, err)
-			if waitCtx.Err() != nil {
-				return nil, fmt.Errorf("%w (last attempt: %v)", lockedIfTimeout(timing.ContextError(waitCtx)), err)
+			if failure, ok := errors.AsType[*AcquireError](err); ok {
+				w.busy(failure.Lock, failure.Response) // a victim's request may never be seen in its queue
 			}
 			continue
 		}
@@ -120,14 +120,30 @@ func (r *runner) begin(ctx context.Context) (*Group, error) {
 		}
 
 		slowAttempts++
-		if latency := r.session.latency(); latency <= r.session.ttl/2 {
+		if tooSlow := r.checkLatency(); tooSlow == nil {
 			slowAttempts = 0
 		} else if slowAttempts == maxSlowAttempts {
-			return nil, fmt.Errorf("%w: the service takes %v to respond, so leases with a TTL of %v expire "+
-				"before they can be used; raise the TTL", context.DeadlineExceeded, latency.Round(time.Millisecond), r.session.ttl)
+			return nil, tooSlow
 		}
 		r.pause(waitCtx, startOverDelay)
 	}
+}
+
+// checkLatency returns an error if the service responds so slowly that the job's leases are half over
+// by the time they arrive.
+func (r *runner) checkLatency() error {
+	shortest, setting := r.session.ttl, "the TTL"
+	for _, c := range r.job.Locks {
+		if c.expireAfter > 0 && c.expireAfter < shortest {
+			shortest, setting = c.expireAfter, "ExpireAfter"
+		}
+	}
+	latency := r.session.latency()
+	if latency <= shortest/2 {
+		return nil
+	}
+	return fmt.Errorf("%w: the service takes %v to respond, so leases of %v expire before they can be used; raise %s",
+		context.DeadlineExceeded, latency.Round(time.Millisecond), shortest, setting)
 }
 
 // isExpiry reports whether err is the loss of a lease or session that was not meant to stop the job.

@@ -248,3 +248,21 @@ func TestSessionsNameTheirProcess(t *testing.T) {
 		}
 	})
 }
+
+func TestJobFailsIfTheServiceIsTooSlowForExpireAfter(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, _ *client.Client) {
+		locks := claims("A", client.ExpireAfter(10*time.Millisecond))
+		wantMessage(t, run(timeout(t, time.Minute), distant(t, engine, time.Second), locks, nil), "raise ExpireAfter")
+	})
+}
+
+func TestOutageAfterAWaitIsNoConflict(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
+		acquire(t, open(t, c, "other"), "A")
+		link, remote := newLink(t, engine.Transport())
+		time.AfterFunc(time.Minute, func() { link.dropRequests.Store(true) })
+		err := run(timeout(t, 2*time.Minute), remote, claims("A"), nil)
+		wantError(t, err, context.DeadlineExceeded)
+		wantOtherError(t, err, client.ErrLocked)
+	})
+}

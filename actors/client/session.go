@@ -71,6 +71,10 @@ func (c *Client) open(ctx context.Context, req *pb.OpenSessionRequest, e *entran
 		defer c.backlog.endOpen()
 		c.yieldToKeepAlives(ctx)
 	}
+	// Close empties the backlog, and nothing would close the sessions of those jobs.
+	if c.isClosing() {
+		return nil, fmt.Errorf("open session %q: %w", name, ErrClosed)
+	}
 
 	s := &Session{
 		client:    c,

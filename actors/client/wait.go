@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"strings"
 	"time"
@@ -23,12 +24,15 @@ type wait struct {
 	// The lock that was last found busy, if any, and the response that said so.
 	busyLock     string
 	busyResponse *pb.AcquireResponse
+	busyAt       time.Time
+	// maxSilence is how long that counts as current. It covers three polls.
+	maxSilence time.Duration
 
 	longLock string // the lock that was busy after longWait, or empty
 }
 
-func (c *Client) newWait(session string) *wait {
-	w := &wait{session: session, start: time.Now()}
+func (c *Client) newWait(session string, ttl time.Duration) *wait {
+	w := &wait{session: session, start: time.Now(), maxSilence: min(max(ttl, longWait), 3*maxPoll)}
 	if c.log.Enabled(c.ctx, slog.LevelInfo) {
 		w.log = c.log
 	}
@@ -48,6 +52,7 @@ func (w *wait) limit(c Claim, timeout time.Duration) time.Duration {
 func (w *wait) busy(lock string, resp *pb.AcquireResponse) {
 	w.busyLock = lock
 	w.busyResponse = resp
+	w.busyAt = time.Now()
 }
 
 // queued reports that the request for c is waiting in its queue.
@@ -80,14 +85,15 @@ func (w *wait) succeeded(leases ...*Lease) {
 	}
 }
 
-// blame makes a timeout between two of a job's requests match ErrLocked, if a lock has kept the job
-// waiting. It returns any other error as it is.
+// blame makes a timeout match ErrLocked if a busy lock has caused it, and not an outage. It returns
+// any other error as it is, because an interrupted job must not pass for one that was turned away.
 func (w *wait) blame(err error) error {
-	if w.busyLock == "" || errors.Is(err, ErrLocked) || !errors.Is(err, context.DeadlineExceeded) {
+	isBusy := w.busyLock != "" && time.Since(w.busyAt) <= w.maxSilence
+	if !isBusy || !errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
 	if failure, ok := errors.AsType[*AcquireError](err); ok {
 		err = failure.Err
 	}
-	return &AcquireError{Lock: w.busyLock, Response: w.busyResponse, Err: lockedIfTimeout(err)}
+	return &AcquireError{Lock: w.busyLock, Response: w.busyResponse, Err: fmt.Errorf("%w: %w", err, ErrLocked)}
 }

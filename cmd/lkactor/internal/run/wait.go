@@ -140,8 +140,6 @@ func (f *lockFlags) acquireExit(err error) error {
 			failure.Lock, f.maxQueue, blockers(failure.Response))
 	case ok && errors.Is(err, client.ErrLocked):
 		return cli.Exitf(cli.ExitLocked, "%q is locked%s", failure.Lock, blockers(failure.Response))
-	case errors.Is(err, errWaitOver):
-		return cli.Exitf(cli.ExitLocked, "the locks were not granted within --wait")
 	}
 	return cli.ServiceError(err)
 }

@@ -88,9 +88,15 @@ func TestTimeOutsideQueuesDoesNotCountTowardWait(t *testing.T) {
 	})
 }
 
-func TestWaitThatEndsWithoutAHolderIsAConflict(t *testing.T) {
-	err := new(lockFlags).acquireExit(&client.AcquireError{Lock: "L", Err: errWaitOver})
-	wantExit(t, err, cli.ExitLocked, "not granted within --wait")
+func TestWaitThatEndsInAnOutageIsNoConflict(t *testing.T) {
+	for wait, code := range map[string]int{"10s": cli.ExitLocked, "1m": cli.ExitUnavailable} {
+		inBubble(t, func(t *testing.T, h *harness) {
+			h.hold("b", forever)
+			c := h.dropping(func(*pb.Request) bool { return h.elapsed() > 2*time.Second })
+			_, err := h.acquire(c, "--lock a --lock b --wait "+wait)
+			wantExit(t, err, code, "")
+		})
+	}
 }
 
 func TestLongWaitNamesTheBlockers(t *testing.T) {
