@@ -13,17 +13,26 @@ import (
 // While its lock is in use, the actor labels its goroutine lock=NAME for the profiler. The label
 // lasts between messages only if the actor's dispatcher has a dedicated goroutine.
 type Actor struct {
+	// Response, if not nil, is reused for every command. The sender must then be done with one
+	// response before it sends the next command.
+	Response *Response
+
 	lock    Lock
 	labeled bool
 }
 
 // Receive implements actor.Actor.
 func (a *Actor) Receive(ctx actor.Context) {
-	switch ctx.Message().(type) {
+	request := ctx.Message()
+	switch request.(type) {
 	case actor.SystemMessage, actor.AutoReceiveMessage:
 		return
 	}
-	response, err := a.lock.Handle(ctx.Message(), new(Response))
+	r := a.Response
+	if r == nil {
+		r = new(Response)
+	}
+	response, err := a.lock.Handle(request, r)
 	if err != nil {
 		response = err
 	}

@@ -3,6 +3,8 @@ package sequencer
 import (
 	"errors"
 	"fmt"
+	"runtime"
+	"runtime/debug"
 	"runtime/pprof"
 	"slices"
 	"strings"
@@ -142,7 +144,7 @@ func TestFailureStopsTheEngine(t *testing.T) {
 			s.lock.pid = h.system.NewLocalPID("gone")
 		},
 		// The actor stops while the sequencer is waiting for it.
-		"was stopped from outside": func(_ *harness, s *saboteur) {
+		"stopped from outside the engine": func(_ *harness, s *saboteur) {
 			s.lock.actor = actor.ReceiveFunc(func(ctx actor.Context) { ctx.Stop(ctx.Self()) })
 		},
 	}
@@ -172,15 +174,53 @@ func TestFailureStopsTheEngine(t *testing.T) {
 
 // The lock's state is lost, so the engine must not go on extending its leases.
 func TestStoppingAChildStopsAnIdleEngine(t *testing.T) {
+	for name, stop := range map[string]func(*actor.RootContext, *actor.PID) error{
+		"Stop":   func(root *actor.RootContext, pid *actor.PID) error { return root.StopFuture(pid).Wait() },
+		"Poison": func(root *actor.RootContext, pid *actor.PID) error { return root.PoisonFuture(pid).Wait() },
+	} {
+		for kind := range 3 {
+			synctest.Test(t, func(t *testing.T) {
+				h, s := newContendedHarness(t, new(*pb.Response))
+				// Switching to a lock's goroutine from this one would kill the process.
+				runtime.LockOSThread()
+				defer runtime.UnlockOSThread()
+				err := stop(h.system.Root, []*child{s.lock, s.client, s.graph}[kind].pid)
+				synctest.Wait()
+				if err != nil || !errors.Is(h.Err(), errStoppedFromOutside) {
+					t.Errorf("%s of child %d returned %v, and the engine has the error %v", name, kind, err, h.Err())
+				}
+			})
+		}
+	}
+}
+
+func TestLockIsChangedOnItsOwnGoroutine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, s := newContendedHarness(t, new(*pb.Response))
-		h.system.Root.Stop(s.lock.pid)
-		synctest.Wait()
-		if !errors.Is(h.Err(), errStoppedFromOutside) {
-			t.Errorf("got %v, want a failure", h.Err())
+		var stack string
+		lock := s.lock.actor
+		s.lock.actor = actor.ReceiveFunc(func(ctx actor.Context) {
+			stack = string(debug.Stack())
+			lock.Receive(ctx)
+		})
+		h.call("a release lock:'L' token:1")
+		if !strings.Contains(stack, ".serve") || strings.Contains(stack, "sequencerActor") {
+			t.Errorf("the lock ran on this stack:\n%s", stack)
 		}
-		if _, ok := h.system.ProcessRegistry.Get(s.pid); ok {
-			t.Error("the process for responses is still registered")
+	})
+}
+
+func TestRequestToAChildAllocatesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, s := newContendedHarness(t, new(*pb.Response))
+		allocations := -1.0
+		h.send("- list_locks", func(*pb.Response) {
+			request := new(lockactor.Advance)
+			allocations = testing.AllocsPerRun(1000, func() { _, _ = s.lock.Ask(request) })
+		})
+		synctest.Wait()
+		if allocations != 0 {
+			t.Errorf("got %v allocations for each request, want none", allocations)
 		}
 	})
 }

@@ -1,12 +1,9 @@
 package sequencer
 
 import (
-	"crypto/rand"
 	"errors"
 	"fmt"
-	"math"
-	"sync"
-	"sync/atomic"
+	"iter"
 
 	"github.com/asynkron/protoactor-go/actor"
 
@@ -21,71 +18,69 @@ var errStoppedFromOutside = errors.New("stopped from outside the engine")
 
 // children runs the actors of the machine as the sequencer's children. It implements machine.Host.
 //
-// The sequencer is blocked while it waits for a child, so the response cannot go to its mailbox,
-// and supervision cannot report a failure. Both go to a second process instead, which children also
-// implements. It is like a future that is reused for every request.
+// The sequencer waits for each response, so only one of these actors runs at a time. A request
+// therefore needs no queue, no mutex and no help from Go's scheduler:
+//
+//	sequencer's goroutine:  Ask ─▶ mailbox ─▶ child.Receive ─┐                ┌─▶ Ask returns
+//	lock's goroutine:                                        └─▶ lock actor ──┘
+//
+// The two arrows between the goroutines are the direct switches of [iter.Pull]. With Proto.Actor's
+// default mailbox, waking a goroutine for each message took several times as long as the work.
 type children struct {
-	ctx actor.Context // the sequencer's
-	pid *actor.PID    // of the process that receives the responses
+	ctx  actor.Context // the sequencer's
+	post func(any)     // sends a message to the sequencer, from any goroutine
 
-	// responses has space for the response to the one request in progress, and for the first
-	// failure of a child that is not handling a request.
-	responses chan any
-	failed    sync.Once
-	onFailure func(error)
+	props    *actor.Props
+	spawning *child // what props produce next
+
+	// These belong to the one request in progress.
+	envelope       actor.MessageEnvelope
+	request        requestContext
+	lockResponse   lockactor.Response
+	clientResponse clientactor.Response
+	graphResponse  deadlock.Response
 }
 
-// newChildren registers the process for responses. The caller must call close. If a child is
-// stopped from outside, onFailure is called once, on any goroutine.
-func newChildren(ctx actor.Context, onFailure func(error)) *children {
-	c := &children{ctx: ctx, responses: make(chan any, 2), onFailure: onFailure}
-	registry := ctx.ActorSystem().ProcessRegistry
-	id := ctx.Self().Id + "/responses-" + rand.Text()
-	c.pid, _ = registry.Add(c, id) // Add fails only if the ID is taken, and this one is unique
+// A requestContext is the context in which a child handles a request. It keeps the response, because
+// the sequencer cannot read its mailbox while it waits.
+type requestContext struct {
+	actor.Context
+	response any
+}
+
+// Respond implements actor.Context.
+func (c *requestContext) Respond(response any) { c.response = response }
+
+func newChildren(ctx actor.Context, post func(any)) *children {
+	c := &children{ctx: ctx, post: post}
+	c.envelope.Sender = ctx.Self()
+	c.props = actor.PropsFromProducer(
+		func() actor.Actor { return c.spawning },
+		actor.WithMailbox(func() actor.Mailbox { return &c.spawning.mailbox }))
 	return c
 }
 
-func (c *children) close() { c.ctx.ActorSystem().ProcessRegistry.Remove(c.pid) }
-
-// SendUserMessage implements actor.Process.
-func (c *children) SendUserMessage(_ *actor.PID, message any) {
-	c.responses <- actor.UnwrapEnvelopeMessage(message)
-}
-
-// SendSystemMessage implements actor.Process. The process has no life cycle of its own.
-func (c *children) SendSystemMessage(*actor.PID, any) {}
-
-// Stop implements actor.Process. Only close removes the process.
-func (c *children) Stop(*actor.PID) {}
-
-// fail reports that a child has lost its state. The sequencer may be waiting for that child, or may
-// be idle, so fail notifies it in both ways.
-func (c *children) fail(err error) {
-	c.failed.Do(func() {
-		c.responses <- err
-		c.onFailure(err)
-	})
-}
-
 // SpawnLock starts a lock actor on a goroutine of its own.
-func (c *children) SpawnLock() machine.Actor { return c.spawn(new(lockactor.Actor), newDispatcher()) }
+func (c *children) SpawnLock() machine.Actor {
+	ch := c.spawn(&lockactor.Actor{Response: &c.lockResponse})
+	ch.resume, ch.endGoroutine = iter.Pull(ch.serve)
+	return ch
+}
 
 // SpawnClient starts a client actor on the sequencer's goroutine.
-func (c *children) SpawnClient() machine.Actor { return c.spawn(new(clientactor.Actor), nil) }
+func (c *children) SpawnClient() machine.Actor {
+	return c.spawn(&clientactor.Actor{Response: &c.clientResponse})
+}
 
 // SpawnGraph starts the deadlock actor on the sequencer's goroutine.
-func (c *children) SpawnGraph() machine.Actor { return c.spawn(new(deadlock.Actor), nil) }
+func (c *children) SpawnGraph() machine.Actor {
+	return c.spawn(&deadlock.Actor{Response: &c.graphResponse})
+}
 
-// spawn starts a child on the given dispatcher. If own is nil, the child uses Proto.Actor's
-// synchronized dispatcher, which runs it on the sender's goroutine.
-func (c *children) spawn(a actor.Actor, own *dispatcher) *child {
-	ch := &child{parent: c, actor: a, dispatcher: own}
-	d := actor.NewSynchronizedDispatcher(math.MaxInt)
-	if own != nil {
-		d = own
-	}
-	props := actor.PropsFromProducer(func() actor.Actor { return ch }, actor.WithDispatcher(d))
-	ch.pid = c.ctx.Spawn(props)
+func (c *children) spawn(a actor.Actor) *child {
+	ch := &child{parent: c, actor: a, mailbox: mailbox{parent: c}}
+	c.spawning = ch
+	ch.pid = c.ctx.Spawn(c.props)
 	return ch
 }
 
@@ -93,81 +88,80 @@ func (c *children) spawn(a actor.Actor, own *dispatcher) *child {
 // stopped. A supervisor would restart the actor without its state, and tokens would repeat. For the
 // machine, child implements machine.Actor.
 type child struct {
-	parent     *children
-	actor      actor.Actor
-	pid        *actor.PID
-	dispatcher *dispatcher // nil if the child has no goroutine
-	discarded  atomic.Bool // the machine has stopped it
+	parent    *children
+	actor     actor.Actor
+	pid       *actor.PID
+	mailbox   mailbox
+	discarded bool // the machine has stopped it
+
+	// These are nil unless the child has a goroutine. Only the sequencer's goroutine may call them: a
+	// switch from one that is locked to its thread would kill the process.
+	resume       func() (struct{}, bool)
+	endGoroutine func()
 }
 
-// Ask sends a request and waits for the response. It runs on the sequencer's goroutine.
+// Ask sends a request and returns the response.
 func (ch *child) Ask(request any) (any, error) {
-	ch.parent.ctx.RequestWithCustomSender(ch.pid, request, ch.parent.pid)
-	message := <-ch.parent.responses
-	switch response := message.(type) {
-	case error:
-		return nil, response
-	case *actor.DeadLetterResponse:
-		return nil, errStoppedFromOutside
-	default:
-		return response, nil
+	c := ch.parent
+	c.envelope.Message = request
+	c.request.response = errStoppedFromOutside // stays if the request becomes a dead letter
+	c.ctx.Send(ch.pid, &c.envelope)
+	c.envelope.Message = nil
+	if err, ok := c.request.response.(error); ok {
+		return nil, err
 	}
+	return c.request.response, nil
 }
 
-// Stop stops the actor without waiting. It runs on the sequencer's goroutine.
+// Stop stops the actor without waiting.
 func (ch *child) Stop() {
-	ch.discarded.Store(true)
+	ch.discarded = true
 	ch.parent.ctx.Stop(ch.pid)
 }
 
-// Receive implements actor.Actor.
+// Receive implements actor.Actor. It passes on only the requests of Ask, because any other would
+// change the state behind the machine's back.
 func (ch *child) Receive(ctx actor.Context) {
-	if _, ok := ctx.Message().(*actor.Stopped); ok {
-		ch.stopped(ctx.Self())
+	if ch.parent.envelope.Message == nil {
+		if _, ok := ctx.Message().(*actor.Stopped); ok {
+			ch.stopped()
+		}
 		return
 	}
-	// A request from any other sender would change the state behind the machine's back.
-	if ctx.Sender() != ch.parent.pid {
-		return
+	ch.parent.request.Context = ctx
+	if ch.resume != nil {
+		ch.resume()
+	} else {
+		ch.handle()
 	}
+}
+
+// serve is the body of the child's goroutine. It handles one request each time it is resumed.
+func (ch *child) serve(pause func(struct{}) bool) {
+	for {
+		ch.handle()
+		if !pause(struct{}{}) {
+			return
+		}
+	}
+}
+
+func (ch *child) handle() {
+	ctx := &ch.parent.request
 	defer func() {
-		if err := panicError(recover()); err != nil {
-			ctx.Respond(err)
+		if value := recover(); value != nil {
+			ctx.Respond(panicError(value))
 		}
 	}()
 	ch.actor.Receive(ctx)
 }
 
-func (ch *child) stopped(self *actor.PID) {
-	if ch.dispatcher != nil {
-		ch.dispatcher.stop()
+func (ch *child) stopped() {
+	if ch.endGoroutine != nil {
+		ch.endGoroutine()
 	}
 	// The children also stop along with the sequencer, which then ignores the failure.
-	if !ch.discarded.Load() {
-		ch.parent.fail(fmt.Errorf("actor %s was %w", self.Id, errStoppedFromOutside))
+	if !ch.discarded {
+		ch.parent.post(stop{engineFailure(fmt.Errorf("actor %s was %w", ch.pid.Id, errStoppedFromOutside))})
 	}
 }
-
-// A dispatcher runs one actor on a dedicated goroutine. Proto.Actor's default dispatcher starts a
-// new goroutine for each burst of messages, which is slower and invisible in a goroutine profile.
-type dispatcher struct {
-	work    chan func() // a mailbox schedules at most one function at a time
-	stopped bool
-}
-
-func newDispatcher() *dispatcher {
-	d := &dispatcher{work: make(chan func(), 1)}
-	go func() {
-		for !d.stopped {
-			f := <-d.work
-			f()
-		}
-	}()
-	return d
-}
-
-func (d *dispatcher) Schedule(f func()) { d.work <- f }
-func (d *dispatcher) Throughput() int   { return math.MaxInt }
-
-// stop ends the goroutine after the current message. Only the actor itself may call it.
-func (d *dispatcher) stop() { d.stopped = true }

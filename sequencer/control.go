@@ -46,7 +46,7 @@ func newActor(h *Handle) *sequencerActor {
 func (a *sequencerActor) start(ctx actor.Context) {
 	a.ctx = ctx
 	if !a.config.Inline {
-		a.children = newChildren(ctx, func(err error) { a.post(stop{engineFailure(err)}) })
+		a.children = newChildren(ctx, a.post)
 	}
 	if a.config.Replay != nil {
 		a.setMachine(a.config.Replay)
@@ -154,9 +154,6 @@ func (a *sequencerActor) shutDown(err error) {
 
 // cleanUp runs when the actor and its children have stopped.
 func (a *sequencerActor) cleanUp() {
-	if a.children != nil {
-		a.children.close()
-	}
 	a.dispatcher.stop()
 	a.markStopped(a.err)
 }

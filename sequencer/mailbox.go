@@ -1,0 +1,45 @@
+package sequencer
+
+import "github.com/asynkron/protoactor-go/actor"
+
+// A mailbox delivers the messages of one child. It implements actor.Mailbox, but has no queue.
+//
+// A request of the sequencer is delivered before the send returns. Any other message, such as Stop,
+// can come from any goroutine. It waits in the sequencer's own mailbox, and is delivered from there.
+type mailbox struct {
+	parent  *children
+	invoker actor.MessageInvoker
+}
+
+// forChild is the message that makes the sequencer deliver a message to one of its children.
+type forChild struct{ deliver func() }
+
+// PostUserMessage implements actor.Mailbox.
+func (m *mailbox) PostUserMessage(message any) {
+	if message == &m.parent.envelope {
+		m.invoker.InvokeUserMessage(message)
+		return
+	}
+	m.parent.post(forChild{func() { m.invoker.InvokeUserMessage(message) }})
+}
+
+// PostSystemMessage implements actor.Mailbox.
+func (m *mailbox) PostSystemMessage(message any) {
+	switch message.(type) {
+	case *actor.Stop, *actor.Watch, *actor.Unwatch:
+		m.parent.post(forChild{func() { m.invoker.InvokeSystemMessage(message) }})
+	default:
+		// A child has nothing to do when it starts, and is never suspended or restarted.
+	}
+}
+
+// RegisterHandlers implements actor.Mailbox.
+func (m *mailbox) RegisterHandlers(invoker actor.MessageInvoker, _ actor.Dispatcher) {
+	m.invoker = invoker
+}
+
+// Start implements actor.Mailbox.
+func (*mailbox) Start() {}
+
+// UserMessageCount implements actor.Mailbox.
+func (*mailbox) UserMessageCount() int { return 0 }
