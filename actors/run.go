@@ -50,7 +50,7 @@ func Run(ctx context.Context, system *actor.ActorSystem, log []byte) ([]byte, er
 }
 
 // Replay is like [Run] for a log with one operation per line, which may be larger than memory. It
-// writes one result per line, and does so before it waits for more of the log.
+// writes one result per line, from another goroutine, and without waiting for more of the log.
 //
 // Replay returns nil at the end of the log, and otherwise the first error from log, results, ctx or
 // an actor. At a line that is not JSON, it returns a [*SyntaxError] after writing the results so

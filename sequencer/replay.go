@@ -1,25 +1,33 @@
 package sequencer
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
 
 	"github.com/asynkron/protoactor-go/actor"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 )
 
-// replayBatch is the maximum number of operations in one message to the sequencer.
-const replayBatch = 512
+const (
+	// replayBatch is the maximum number of operations in one message to the sequencer.
+	replayBatch = 512
+	// maxBatches limits the batches that have been read, but whose results are not yet written.
+	maxBatches = 8
+)
 
 // Replay runs a plain operation log against a fresh lock service (rule O). The service runs on
 // actors in system, or inline on the calling goroutine if system is nil. The results are the same.
 //
 // Like an io.Reader, read fills a slice with operations and returns io.EOF at the end;
-// oplog.Decoder.Read is such a function. Replay passes their results to write before it reads
-// again. Neither function may retain its argument.
+// oplog.Decoder.Read is such a function. Replay passes their results to write, in order and on
+// another goroutine. It reads ahead only while read fills the whole slice. After a shorter read, it
+// first waits for all results to be written, because the next read may block. Neither function may
+// retain its argument, and neither is running when Replay returns.
 //
 // Replay returns nil at the end of the log, and otherwise the first error from read, write, ctx or
 // an actor. It also fails at an operation that is not [lease.Operation.WellFormed], which a Decoder
@@ -42,47 +50,135 @@ func Replay(ctx context.Context, system *actor.ActorSystem,
 		run = handle.ReplayOperations
 	}
 
-	buf := make([]lease.Operation, replayBatch)
-	results := make([]lease.Result, replayBatch)
-	for {
-		n, readErr := read(buf)
-		for i := range n {
-			if !buf[i].WellFormed() { // an acquire without a TTL, for example, would never expire
-				readErr = fmt.Errorf("sequencer: malformed operation %#v", buf[i])
-				n = i
-				break
-			}
-		}
+	p := &pipeline{
+		toRun:       make(chan *batch, maxBatches),
+		toWrite:     make(chan part, maxBatches),
+		written:     make(chan *batch, maxBatches),
+		writeFailed: make(chan struct{}),
+	}
+	stages, ctx := errgroup.WithContext(ctx)
+	stages.Go(func() error { return p.runAll(ctx, run) })
+	stages.Go(func() error { return p.writeAll(write) })
+	readErr := p.readAll(ctx, read)
+	// The operations that were read before an error still get their results.
+	return cmp.Or(stages.Wait(), readErr)
+}
 
-		ops := buf[:n]
-		for len(ops) > 0 {
-			if err := ctx.Err(); err != nil {
-				return err
-			}
-			size := nextBatch(ops)
-			if err := run(ops[:size], results); err != nil {
-				return err
-			}
-			if err := write(results[:size]); err != nil {
-				return err
-			}
-			ops = ops[size:]
-		}
+// A pipeline decodes and encodes beside the engine, which has the most work:
+//
+//	readAll ─▶ toRun ─▶ runAll ─▶ toWrite ─▶ writeAll ─▶ written ─▶ readAll
+type pipeline struct {
+	toRun   chan *batch
+	toWrite chan part
+	written chan *batch
 
-		// The operations that were read before an error still get their results.
-		if readErr == io.EOF {
+	writeFailed chan struct{}
+}
+
+// A batch is the operations of one read, with room for their results.
+type batch struct {
+	n       int
+	ops     [replayBatch]lease.Operation
+	results [replayBatch]lease.Result
+}
+
+// A part is a range of a batch whose results are ready.
+type part struct {
+	*batch
+	start, end int
+}
+
+func (p *pipeline) readAll(ctx context.Context, read func([]lease.Operation) (int, error)) error {
+	defer close(p.toRun)
+	var free []*batch
+	for unwritten := 0; ; {
+		if len(free) == 0 {
+			free = append(free, new(batch))
+		}
+		b := free[len(free)-1]
+		err := b.fill(read)
+		if b.n > 0 {
+			free = free[:len(free)-1]
+			unwritten++
+			p.toRun <- b
+		}
+		if err == io.EOF {
 			return nil
 		}
-		if readErr != nil {
-			return readErr
+		if err != nil {
+			return err
+		}
+
+		ahead := maxBatches - 1
+		if b.n < replayBatch {
+			ahead = 0
+		}
+		for ; unwritten > ahead; unwritten-- {
+			select {
+			case written := <-p.written:
+				free = append(free, written)
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		}
+		if err := ctx.Err(); err != nil {
+			return err
 		}
 	}
 }
 
-// nextBatch returns how many of ops to run together. A repeat can take a long time, so it gets a
-// batch of its own. That way the earlier results are written before it starts, and a cancellation
+// fill reads operations into b, and keeps those before the first malformed one.
+func (b *batch) fill(read func([]lease.Operation) (int, error)) (err error) {
+	b.n, err = read(b.ops[:])
+	for i := range b.n {
+		if !b.ops[i].WellFormed() { // an acquire without a TTL, for example, would never expire
+			b.n = i
+			return fmt.Errorf("sequencer: malformed operation %#v", b.ops[i])
+		}
+	}
+	return err
+}
+
+func (p *pipeline) runAll(ctx context.Context, run func([]lease.Operation, []lease.Result) error) error {
+	defer close(p.toWrite)
+	for b := range p.toRun {
+		// The batch may be refilled as soon as its last part has been sent.
+		for start, n := 0, b.n; start < n; {
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			end := start + nextPart(b.ops[start:n])
+			if err := run(b.ops[start:end], b.results[start:end]); err != nil {
+				return err
+			}
+			select {
+			case p.toWrite <- part{b, start, end}:
+			case <-p.writeFailed:
+				return nil
+			}
+			start = end
+		}
+	}
+	return nil
+}
+
+func (p *pipeline) writeAll(write func([]lease.Result) error) error {
+	for ready := range p.toWrite {
+		if err := write(ready.results[ready.start:ready.end]); err != nil {
+			close(p.writeFailed)
+			return err
+		}
+		if ready.end == ready.n {
+			p.written <- ready.batch
+		}
+	}
+	return nil
+}
+
+// nextPart returns how many of ops to run together. A repeat can take a long time, so it gets a
+// part of its own. That way the earlier results are written without waiting for it, and a cancellation
 // is noticed as soon as it ends.
-func nextBatch(ops []lease.Operation) int {
+func nextPart(ops []lease.Operation) int {
 	for i := range ops {
 		if ops[i].Kind == lease.Repeat {
 			return max(i, 1)

@@ -1,8 +1,10 @@
 package sequencer
 
 import (
+	"errors"
 	"io"
 	"testing"
+	"testing/synctest"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
@@ -37,5 +39,28 @@ func TestReplayStopsAtMalformedOperation(t *testing.T) {
 		if err == nil || written != 1 {
 			t.Errorf("%s: got %d results and error %v, want 1 result and an error", name, written, err)
 		}
+	}
+}
+
+func TestReplayReadsAheadOnlyAfterFullReadsAndWithinALimit(t *testing.T) {
+	for size, want := range map[int]int{replayBatch: maxBatches, replayBatch - 1: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			reads := 0
+			read := func(ops []lease.Operation) (int, error) {
+				reads++
+				for i := range size {
+					ops[i] = lease.Operation{Kind: lease.Status, Client: "a"}
+				}
+				return size, nil
+			}
+			failure := errors.New("failure")
+			err := Replay(t.Context(), nil, read, func([]lease.Result) error {
+				synctest.Wait()
+				return failure
+			})
+			if err != failure || reads != want {
+				t.Errorf("got error %v after %d reads of %d operations, want the failure after %d", err, reads, size, want)
+			}
+		})
 	}
 }

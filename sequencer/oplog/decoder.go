@@ -15,6 +15,8 @@ const (
 	maxEntrySize = 16 << 20
 	// maxBatchSize is the amount of text after which Read returns, even if ops is not full.
 	maxBatchSize = 1 << 20
+	// linesBufferSize is large, because Read returns early whenever that buffer runs empty.
+	linesBufferSize = 256 << 10
 )
 
 // jsonOptions make the parser accept invalid strings (O10) and duplicate keys. Such input
@@ -46,8 +48,12 @@ type span struct{ start, end int64 }
 // NewDecoder returns a decoder that reads a log in the given format from r. The name appears in
 // syntax errors.
 func NewDecoder(r io.Reader, name string, format Format) *Decoder {
+	size := bufferSize
+	if format == Lines {
+		size = linesBufferSize
+	}
 	src := source{
-		in:     bufio.NewReaderSize(r, bufferSize),
+		in:     bufio.NewReaderSize(r, size),
 		limit:  maxEntrySize,
 		line:   1,
 		column: 1,

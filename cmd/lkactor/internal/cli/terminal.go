@@ -9,12 +9,12 @@ import (
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 )
 
-// IsTerminal reports whether w is a terminal, or an Output that wraps one.
-func IsTerminal(w io.Writer) bool {
-	if out, ok := w.(*Output); ok {
-		w = out.Writer
+// IsTerminal reports whether a reader or writer is a terminal, or an Output that wraps one.
+func IsTerminal(stream any) bool {
+	if out, ok := stream.(*Output); ok {
+		stream = out.Writer
 	}
-	file, ok := w.(*os.File)
+	file, ok := stream.(*os.File)
 	return ok && term.IsTerminal(int(file.Fd()))
 }
 
