@@ -117,12 +117,16 @@ class Client:
         options = Options([lock], timeout, releasable=False)
         return Block(lambda wait: only_lease(self._hold(wait, options)))
 
-    def lock_all(self, locks: Iterable[str | Lock], *, timeout: float | None = None) -> Block[dict[str, Lease]]:
+    def lock_all(
+        self, locks: Iterable[str | Lock], *, timeout: float | None = None, keep_order: bool = False
+    ) -> Block[dict[str, Lease]]:
         """Like lock, but hold all of the locks or none, and yield their leases by name.
 
-        A string stands for an exclusive lock. The locks are acquired in name order, and the call
-        holds the first while it waits for the next. The timeout covers all of them. A lock that is
+        A string stands for an exclusive lock. The timeout covers all of the locks. A lock that is
         named twice with different options raises ValueError before anything is acquired.
+
+        While the call waits for one lock, it may give the others back, so jobs can overtake each
+        other (N15). With keep_order, it acquires in name order and keeps its locks while it waits.
 
         The block can release a lease early with Lease.release, and go on under the others. To
         acquire more locks in the block, use Client.session with Session.lock_all and Session.lock.
@@ -130,7 +134,7 @@ class Client:
 
         At most one of the locks can have once, and its lease cannot be released early.
         """
-        options = Options(in_name_order(locks), timeout)
+        options = Options(in_name_order(locks), timeout, keep_order)
         return Block(lambda wait: self._hold(wait, options))
 
     @overload
@@ -140,6 +144,7 @@ class Client:
         /,
         *others: str | Lock,
         timeout: float | None = None,
+        keep_order: bool = False,
         latest: int | Callable[..., int] | None = None,
     ) -> Decorator: ...
 
@@ -150,6 +155,7 @@ class Client:
         /,
         *others: str | Lock,
         timeout: float | None = None,
+        keep_order: bool = False,
         latest: int | Callable[..., int] | None = None,
         once: Callable[..., str] | None,
     ) -> SkippingDecorator: ...
@@ -160,6 +166,7 @@ class Client:
         /,
         *others: str | Lock,
         timeout: float | None = None,
+        keep_order: bool = False,
         latest: int | Callable[..., int] | None = None,
         once: Callable[..., str] | None = None,
     ) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
@@ -186,7 +193,7 @@ class Client:
             raise ValueError(f"latest and once apply to the first lock, {first!r}; name an exclusive lock first")
 
         def options(first: Lock) -> Options:
-            return Options(in_name_order([first, *others]), timeout)
+            return Options(in_name_order([first, *others]), timeout, keep_order)
 
         def new_block(*args: Any, **kwargs: Any) -> Block[dict[str, Lease]]:
             return Block(partial(self._hold, options=options(lock_for_call(first, latest, once, args, kwargs))))

@@ -108,7 +108,7 @@ def check_seconds(option: str, value: object, least: float = 0, most: float = ma
 
 
 def in_name_order(items: Iterable[str | Lock]) -> list[Lock]:
-    """Return the argument of lock_all in the order of acquisition, without duplicates (step 10)."""
+    """Return the argument of lock_all in name order, without duplicates (step 10)."""
     if isinstance(items, (str, Lock)):
         raise TypeError(f"lock_all takes a list, such as [{items!r}]; use lock for a single name")
     locks: dict[str, Lock] = {}

@@ -10,9 +10,9 @@ import logging
 import math
 import os
 import sys
-from collections.abc import AsyncIterator, Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Iterable
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from typing import NoReturn
 
@@ -21,7 +21,7 @@ from ._block import Block, scope
 from ._clock import MAX_WAIT, Flag, Waiter, now, run, wait_in_asyncio
 from ._dispatcher import MAX_BACKOFF, Call, Result
 from ._keepalive import KeepAliveRecord
-from ._lease import CLOSED, LOOP_CLOSED, RELEASED, REVOKED_BY_FORCE, Cause, Lease, Loss, unreleased
+from ._lease import CLOSED, LOOP_CLOSED, RELEASED, REVOKED, REVOKED_BY_FORCE, Cause, Lease, Loss, unreleased
 from ._lock import Lock, check_seconds, in_name_order
 from ._log import log, logger
 from ._loop import check_can_call, in_background, start, wait_in_background
@@ -37,6 +37,8 @@ STOP_TIMEOUT = 5.0  # how long a session waits for the blocks of other threads a
 MAX_KEEPALIVE_INTERVAL = 5.0
 KEEPALIVE_BATCHES = 4  # per interval, for all sessions of a client
 MAX_POLL = 20.0
+PATIENCE = 1.0  # how long a job keeps its unused leases while its queue stands still
+MAX_YIELDS = 10  # after that, a job keeps its leases while it waits, so it cannot starve
 REPORT_WAIT_AFTER = 3.0
 REFRESH_TIMEOUT = 1.0  # how long that report waits to learn the current holders
 REPORT_RUNNING_AFTER = 10.0  # how long a block may go on after a loss before it is reported
@@ -52,6 +54,7 @@ class Options:
 
     locks: list[Lock]  # in name order
     timeout: float | None
+    keep_order: bool = False
     owned: bool = True  # the locks belong to the calling thread or task
     releasable: bool = True  # the block may release a lease and go on
 
@@ -67,6 +70,10 @@ class Options:
         if len(with_once) > 1:
             raise ValueError(f"the locks {with_once!r} have once, but a job has only one record; keep it on one lock")
 
+    def is_ordered(self) -> bool:
+        """Report whether the job never yields. If it did, it could be refused after admission."""
+        return self.keep_order or self.timeout == 0 or any(lock.max_queue or lock.latest for lock in self.locks)
+
 
 @dataclass(eq=False)
 class _Request:
@@ -81,6 +88,8 @@ class _Request:
     started: bool = False  # the application has received the lease
     done: bool = False  # the request must be canceled, or its lease released
     cleaning: bool = False  # the background thread is canceling or releasing it
+    yielded: bool = False  # the job gives the lease back unused, and will acquire it again
+    revoked: bool = False  # according to the response to its release
     poll: Call | None = None  # the latest
     record: Record | None = None  # with once, after the work has succeeded
 
@@ -90,16 +99,18 @@ class _Request:
         if self.lease is None:
             return Call("CancelAcquire", body | {"seq": self.seq})
         body |= {"lock": self.lock, "token": self.lease.token, "skipMinHold": not self.started}
+        if self.yielded:
+            body["yielded"] = True
         if self.lease._lost_to(Cause.EXPIRED):
             body["expired"] = True  # N7
         return Call("Release", body)
 
 
 class _WaitReport:
-    """Logs a long wait, and then its grant. The application's own thread runs the handlers."""
+    """Logs a job's long wait, and then its end. The application's own thread runs the handlers."""
 
     def __init__(self) -> None:
-        self._logged = False
+        self._lock = ""  # that the last line is about
         self._current = False  # whether the last line still says what the wait is for
         self._since = now()
 
@@ -108,18 +119,44 @@ class _WaitReport:
             return math.inf
         return self._since + REPORT_WAIT_AFTER
 
-    def waiting(self, reason: str) -> None:
-        self._logged = self._current = True
+    def waiting(self, lock: str, reason: str) -> None:
+        self._lock = lock
+        self._current = True
         logger.info("waiting: %s", reason)
 
     def reason_changed(self) -> None:
         self._current = False
 
-    def granted(self, lease: Lease) -> None:
-        if self._logged:
-            logger.info("acquired lock %r after %.1f s, with token %d", lease.lock, now() - self._since, lease.token)
-            self._logged = self._current = False
-            self._since = now()
+    def waited(self) -> float:
+        return now() - self._since
+
+    def granted(self, leases: list[Lease]) -> None:
+        for lease in leases:
+            if lease.lock == self._lock:
+                logger.info("acquired lock %r after %.1f s, with token %d", lease.lock, self.waited(), lease.token)
+
+
+@dataclass
+class _Job:
+    """The wait of one block for all its locks."""
+
+    caller: Caller
+    deadline: float
+    ordered: bool  # it never yields
+    requests: dict[str, _Request] = field(default_factory=dict)  # of the current attempt, by lock
+    report: _WaitReport = field(default_factory=_WaitReport)
+    has_waited: bool = False  # it has found a lock busy
+    yields: int = 0
+
+    def leases(self, after: str = "") -> list[Lease]:
+        """Return the leases whose names sort after the given one, in name order."""
+        return [request.lease for lock, request in sorted(self.requests.items()) if request.lease and lock > after]
+
+    def yield_at(self) -> float:
+        """Return when the job must yield if its queue stands still from now on."""
+        if self.ordered or self.yields >= MAX_YIELDS or not self.leases():
+            return math.inf
+        return now() + PATIENCE
 
 
 # The requests of all clients whose leases a block is using, and those whose callers are still
@@ -182,9 +219,11 @@ class Session:
         options = Options([lock], timeout)
         return Block(lambda wait: only_lease(self._hold(wait, options)))
 
-    def lock_all(self, locks: Iterable[str | Lock], *, timeout: float | None = None) -> Block[dict[str, Lease]]:
+    def lock_all(
+        self, locks: Iterable[str | Lock], *, timeout: float | None = None, keep_order: bool = False
+    ) -> Block[dict[str, Lease]]:
         """Like Client.lock_all, but in this session. A nested call can raise DeadlockError."""
-        options = Options(in_name_order(locks), timeout)
+        options = Options(in_name_order(locks), timeout, keep_order)
         return Block(lambda wait: self._hold(wait, options))
 
     async def _open(self, wait: Waiter, body: Message) -> None:
@@ -210,32 +249,35 @@ class Session:
         """Hold locks during a block. With close, a block that ends normally closes the session."""
         check_can_call()
         deadline = math.inf if options.timeout is None else now() + options.timeout
-        caller = current_caller(wait)
-        report = _WaitReport()
+        in_use = any(not request.done for request in self._requests.copy())
+        job = _Job(current_caller(wait), deadline, ordered=in_use or options.is_ordered())
         while True:
-            requests = tuple(_Request(lock.name, lock.shared, self.id, caller) for lock in options.locks)
+            job.requests = {}
+            requests: tuple[_Request, ...] = ()
             try:
                 try:
-                    leases = []
-                    for request, lock in zip(requests, options.locks):
-                        lease = await self._acquire(wait, request, lock, deadline, report)
+                    await self._gather(wait, job, options.locks)
+                    requests = tuple(job.requests[lock.name] for lock in options.locks)
+                    leases = job.leases()
+                    for request, lock, lease in zip(requests, options.locks, leases):
                         if lock.once:
                             lease._release = partial(_refuse_release, lock.name)
                         elif options.releasable:
                             lease._release = partial(self._release, wait, request, lease)
-                        leases.append(lease)
-                        report.granted(lease)
+                        lease.check()
+                    job.report.granted(leases)  # before the last check, because a handler can block
                     with self._mutex:  # a close either sees this block or has stopped its leases
                         for lease in leases:
                             lease.check()
                         _started.update(requests)
                 except (errors.DeadlockError, errors.LeaseLostError) as e:
-                    if not self._may_start_over(requests, e):
+                    if not self._may_start_over(job, e):
                         raise
                     if now() < deadline:
                         continue
-                    text = f"lock {lock.name!r}: timed out before the work could start ({e})"
-                    raise errors.LockedError(text, lock.name) from e
+                    last = list(job.requests)[-1]
+                    text = f"lock {last!r}: timed out before the work could start ({e})"
+                    raise errors.LockedError(text, last) from e
                 for request in requests:
                     request.started = True
                     if not options.owned:
@@ -262,11 +304,63 @@ class Session:
                     _check_closed(held, response)
                 return
             finally:
-                for request in requests:
+                for request in job.requests.values():
                     request.done = True
                 self._blocks.discard(requests)
-                self._finish(requests)
-                await self._wait_for_clean_up(wait, requests)
+                self._finish(job.requests.values())
+                await self._wait_for_clean_up(wait, job.requests.values())
+
+    async def _gather(self, wait: Waiter, job: _Job, locks: list[Lock]) -> None:
+        """Acquire all locks of a job (N15).
+
+        A job that kept its first locks while it waited for the next would block unrelated jobs, so
+        _poll yields them when the queue stands still. The job never waits while it holds a lock
+        with a later name, which could deadlock. It tries, and yields those locks if that fails.
+        """
+        # Begin with once, so that a job whose work is done waits for no other lock.
+        missing = locks if job.ordered else sorted(locks, key=lambda lock: not lock.once)
+        while missing:
+            lock = missing[0]
+            later = job.leases(after=lock.name)
+            will_wait = bool(later) and now() < job.deadline
+            request = _Request(lock.name, lock.shared, self.id, job.caller)
+            job.requests[lock.name] = request
+            try:
+                await self._acquire(wait, job, request, lock, will_wait)
+            except errors.LockedError as refusal:
+                if not will_wait:
+                    raise
+                job.has_waited = True
+                _starting.discard(request)
+                self._forget(request)  # a refusal leaves nothing to cancel
+                del job.requests[lock.name]
+                await self._yield(wait, job, later, refusal)
+            missing = [lock for lock in locks if lock.name not in job.requests]
+
+    async def _yield(self, wait: Waiter, job: _Job, leases: list[Lease], on_timeout: errors.LockedError) -> None:
+        """Release unused leases. Raise LeaseLostError if one was lost or revoked."""
+        job.yields += 1
+        requests = [job.requests[lease.lock] for lease in leases]
+        with self._mutex:
+            for lease in leases:
+                lease.check()
+            for request in requests:
+                request.yielded = True
+                request.done = True
+            self._finish(requests)
+        if not await self._wait(wait, lambda: set(requests).isdisjoint(self._requests), job.deadline):
+            raise on_timeout
+        for request, lease in zip(requests, leases):
+            # Only an operator wants the job stopped. A victim learns its fate from its next poll.
+            if request.revoked and not await self._is_victim(wait, job):
+                lease._lose(REVOKED)
+                lease.check()
+            del job.requests[request.lock]
+
+    async def _is_victim(self, wait: Waiter, job: _Job) -> bool:
+        respond_by = max(job.deadline, now() + self._connect_timeout)
+        result = await self._call(wait, Call("KeepAlive", {"sessionId": self.id}), respond_by)
+        return result.response.get("lastStatus") == "ACQUIRE_STATUS_DEADLOCK"
 
     async def _mark_done(self, wait: Waiter, request: _Request, record: Record) -> None:
         request.record = record
@@ -287,7 +381,7 @@ class Session:
             lease._check_deadlock()
             lease.check()
 
-    def _finish(self, requests: Sequence[_Request]) -> None:
+    def _finish(self, requests: Collection[_Request]) -> None:
         """Stop the leases of requests that are done, and have the background thread clean up."""
         _starting.difference_update(requests)
         _started.difference_update(requests)
@@ -296,7 +390,7 @@ class Session:
                 _stop_leases(requests, RELEASED)
                 self._notify()
 
-    async def _wait_for_clean_up(self, wait: Waiter, requests: Sequence[_Request]) -> None:
+    async def _wait_for_clean_up(self, wait: Waiter, requests: Collection[_Request]) -> None:
         if self._may_wait(wait):
             await self._wait(wait, lambda: set(requests).isdisjoint(self._requests), now() + CLEANUP_TIMEOUT)
 
@@ -310,33 +404,37 @@ class Session:
             )
             log(logging.WARNING, text, self._name, REPORT_ABORTS, error)
 
-    def _may_start_over(self, requests: Sequence[_Request], error: errors.Error) -> bool:
+    def _may_start_over(self, job: _Job, error: errors.Error) -> bool:
         """Report whether no work has started, and no operator wants the job stopped (step 10)."""
-        revoked = any(r.lease and r.lease._lost_to(Cause.REVOKED) for r in requests)
+        revoked = any(lease._lost_to(Cause.REVOKED) for lease in job.leases())
         if revoked and not isinstance(error, errors.DeadlockError):
             return False
         with self._mutex:
             return not any(request.started for request in self._requests)
 
-    async def _acquire(
-        self, wait: Waiter, request: _Request, lock: Lock, deadline: float, report: _WaitReport
-    ) -> Lease:
+    async def _acquire(self, wait: Waiter, job: _Job, request: _Request, lock: Lock, will_wait: bool) -> None:
+        """Get a lease for request. With will_wait, only try, which does not count as a refusal."""
         self._check()
+        report = job.report
         # However short the timeout is, allow enough time to learn whether the lock is free.
-        respond_by = max(deadline, now() + self._connect_timeout)
+        respond_by = max(job.deadline, now() + self._connect_timeout)
         waited = False
         while not await self._wait(wait, lambda: self._register(request), min(respond_by, report.due())):
             text = f"lock {request.lock!r}: an earlier request of this session is still pending"
             if now() >= respond_by:
                 raise errors.UnavailableError(text)
-            report.waiting(text)
+            report.waiting(request.lock, text)
             waited = True
         if waited:
             report.reason_changed()
 
         # A request with a version must be willing to queue (N13). If it is late, _poll gives up.
-        no_wait = now() >= deadline and not lock.latest
+        no_wait = will_wait or (now() >= job.deadline and not lock.latest)
         body = lock._message() | {"sessionId": self.id, "seq": request.seq, "lock": lock.name, "noWait": no_wait}
+        if will_wait:
+            body["willWait"] = True
+        elif job.has_waited:
+            body["waited"] = duration(report.waited())
         while True:
             result = await self._call(wait, _acquire_call(body, 0), respond_by)
             status = result.response["status"]
@@ -353,16 +451,18 @@ class Session:
                 nesting = nesting or await self._find_blocked_task(wait, request, respond_by)
                 if nesting:
                     raise errors.AlreadyHeldError(nesting)
-                result = await self._poll(wait, request, body, result.response, deadline, report)
+                result = await self._poll(wait, job, request, body, result.response)
                 respond_by = max(respond_by, now() + self._connect_timeout)
-            lease = self._accept(request, lock, result)
-            if lease:
-                return lease
+            if self._accept(request, lock, result):
+                return
 
-    async def _poll(
-        self, wait: Waiter, request: _Request, body: Message, queued: Message, deadline: float, report: _WaitReport
-    ) -> Result:
+    async def _poll(self, wait: Waiter, job: _Job, request: _Request, body: Message, queued: Message) -> Result:
         """Wait until a queued request is decided."""
+        job.has_waited = True
+        deadline = job.deadline
+        report = job.report
+        position = queued.get("position")
+        yield_at = job.yield_at()
         while now() < deadline:
             if now() >= report.due():
                 with suppress(errors.UnavailableError):
@@ -370,11 +470,25 @@ class Session:
                     if result.response["status"] != QUEUED:
                         return result
                     queued = result.response
-                report.waiting(str(_locked_error(request.lock, queued)))
-            request.poll = _acquire_call(body, min(self._ttl / 3, MAX_POLL))
-            with suppress(errors.UnavailableError):
-                return await self._call(wait, request.poll, min(deadline, report.due()))
-            queued = request.poll.queued or queued
+                report.waiting(request.lock, str(_locked_error(request.lock, queued)))
+            until = min(deadline, report.due())
+            if now() < yield_at:
+                request.poll = _acquire_call(body, min(self._ttl / 3, MAX_POLL))
+                until = min(until, yield_at)
+            else:
+                request.poll = _acquire_call(body, 0)  # only this can return QUEUED
+            try:
+                result = await self._call(wait, request.poll, until)
+            except errors.UnavailableError:
+                queued = request.poll.queued or queued
+                continue
+            if result.response["status"] != QUEUED:
+                return result
+            queued = result.response
+            if queued.get("position") == position:
+                await self._yield(wait, job, job.leases(), _locked_error(request.lock, queued))
+            position = queued.get("position")
+            yield_at = job.yield_at()
         raise _locked_error(request.lock, queued)
 
     def _accept(self, request: _Request, lock: Lock, result: Result) -> Lease | None:
@@ -635,7 +749,8 @@ class Session:
         while not self._ended:
             call = request.clean_up_call()
             try:
-                await self._call(wait_in_background, call, math.inf)
+                result = await self._call(wait_in_background, call, math.inf)
+                request.revoked = bool(result.response.get("revoked"))
                 break
             except Exception as e:
                 if not logged and not self._ended:
@@ -643,6 +758,9 @@ class Session:
                     log(logging.WARNING, "%s", text, exception=e)
                     logged = True
                 await wait_in_background(Flag(), now() + min(self._ttl / 8, MAX_BACKOFF))
+        self._forget(request)
+
+    def _forget(self, request: _Request) -> None:
         with self._mutex:
             if not self._ended:  # otherwise _send_close needs it
                 self._requests.remove(request)

@@ -140,7 +140,7 @@ def test_deadlock_names_cycle_and_stops_leases(server, client):
 
 def test_victim_starts_over_before_work(server, client):
     def both():
-        with client.lock_all(["a", "b"]) as leases:
+        with client.lock_all(["a", "b"], keep_order=True) as leases:
             return leases["a"].token
 
     with client.session() as older, older.lock("b"):
@@ -165,7 +165,7 @@ def test_revocation(server, client, fast_keepalives, force):
 def test_revocation_while_waiting_does_not_start_over(server, client, fast_keepalives, force):
     with client.session() as session:
         with client.lock("b"):
-            waiter = background(lambda: session.lock_all(["a", "b"]).__enter__())
+            waiter = background(lambda: session.lock_all(["a", "b"], keep_order=True).__enter__())
             server.await_counts("b", 1, 1)
             lease = session._requests[0].lease
             server.revoke(lease, force)

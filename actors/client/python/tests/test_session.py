@@ -374,7 +374,7 @@ def test_polls_differ_only_in_their_timeout(sim, ttl, poll):
 def test_timeout_covers_all_locks_and_the_rollback_skips_the_minimum_hold(sim, session):
     sim.busy = {"a", "b"}
     sim.after(2, lambda: sim.busy.remove("a"))
-    error = pytest.raises(lkactor.LockedError, enter, session.lock_all(["a", "b"], timeout=7)).value
+    error = pytest.raises(lkactor.LockedError, enter, session.lock_all(["a", "b"], timeout=7, keep_order=True)).value
     assert (error.lock, sim.time) == ("b", about(7))
     assert sim.bodies("Release") == [{"sessionId": "1", "lock": "a", "token": 1, "skipMinHold": True}]
     assert sim.bodies("CancelAcquire") == [{"sessionId": "1", "seq": 2}]
@@ -576,7 +576,7 @@ def test_call_starts_over_if_an_earlier_lease_expires_during_the_wait(sim, clien
     sim.busy.add("b")
     sim.always["KeepAlive"] = listing(0, "UNSPECIFIED")
     sim.after(11, sim.busy.clear)
-    assert enter(client.lock_all(["a", "b"]))["a"].token == 3
+    assert enter(client.lock_all(["a", "b"], keep_order=True))["a"].token == 3
 
 
 def test_canceled_call_does_not_start_over(sim, client):
