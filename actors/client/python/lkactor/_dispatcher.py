@@ -35,6 +35,7 @@ from ._loop import start, wait_in_background
 from ._wire import QUEUED, Credentials, Failure, Message, Outcomes, encode, exchange
 
 MAX_CONNECTIONS = 8  # plus one for each full batch of polls
+MAX_SERVERS_PER_NAME = 9
 MAX_PARKED_BATCHES = 3  # not counting the full ones
 MAX_BATCH_CALLS = 1024
 MAX_BATCH_GETS = 16
@@ -185,8 +186,13 @@ class Dispatcher:
         self.pid = os.getpid()
         self.fastest = math.inf  # the shortest response time so far, not counting any dial
         self._errors: dict[Endpoint, str] = {}  # the latest of each, since an attempt has succeeded
-        self._endpoints = endpoints.copy()
-        RANDOM.shuffle(self._endpoints)  # so that a fleet spreads over the members
+        # The order and the first server are random, so that a fleet spreads over the members.
+        self._names = endpoints.copy()
+        RANDOM.shuffle(self._names)
+        first = int(RANDOM.uniform(0, 1 << 16))
+        # A frozen member accepts connections, so each server of a name needs its own endpoint. The
+        # value is how many endpoints of the same name come before it.
+        self._ring = {name.at(first + i): i for i in range(MAX_SERVERS_PER_NAME) for name in self._names}
         self._current = self._endpoints[0]
         self._credentials = credentials
         self._ttl = ttl
@@ -210,6 +216,12 @@ class Dispatcher:
         self._probe_at = 0.0
         self._failed_probes = 0
         self._head_start = 0.0
+
+    @property
+    def _endpoints(self) -> list[Endpoint]:
+        """One endpoint for each server in the latest lookups, and at least one for each name."""
+        counts = {name.host: len(name.host.servers()) or 1 for name in self._names}
+        return [endpoint for endpoint, i in self._ring.items() if i < counts[endpoint.host]]
 
     def submit(self, call: Call) -> None:
         call.attempt = None
@@ -236,7 +248,7 @@ class Dispatcher:
         for endpoint in sorted(self._endpoints, key=lambda endpoint: endpoint.address):
             problem = self._problem_at(endpoint)
             text = f"{endpoint.address}: {problem}"
-            if problem and not error.endswith(f" at {text}"):
+            if problem and text not in texts and not error.endswith(f" at {text}"):
                 texts.append(text)
         current = self._current
         return "; ".join(texts) or f"{current.address}: {current.describe_silence()}"
@@ -254,8 +266,8 @@ class Dispatcher:
 
     async def _run(self) -> None:
         try:
-            for endpoint in self._endpoints:
-                endpoint.first_hop.prefetch()
+            for name in self._names:
+                name.first_hop.prefetch()
             while True:
                 self._changed = Flag()
                 self._wake_at = math.inf
@@ -268,6 +280,8 @@ class Dispatcher:
                 await wait_in_background(self._changed, self._wake_at)
         finally:
             self._running = False
+            if self._searching:  # the callers have given up, and the next may be as impatient
+                self._current = self._probe_next
             self._searching = False
 
     def _reached(self, time: float) -> bool:
@@ -668,7 +682,10 @@ class Dispatcher:
                 call.finish(errors.PermissionDeniedError(_describe(call.method, attempt, failure)))
 
     def _after(self, endpoint: Endpoint) -> Endpoint:
-        return self._endpoints[(self._endpoints.index(endpoint) + 1) % len(self._endpoints)]
+        endpoints = self._endpoints
+        if endpoint not in endpoints:  # its name has lost servers
+            return endpoints[0]
+        return endpoints[(endpoints.index(endpoint) + 1) % len(endpoints)]
 
 
 def _first_batch(lane: Lane, calls: list[Call]) -> list[Call]:

@@ -1,5 +1,6 @@
 """HTTP/1.1 connections for the background thread. http.client can only block."""
 
+import copy
 import math
 import re
 import ssl
@@ -30,6 +31,14 @@ class Endpoint:
         self.host = Host(match[1].strip("[]"), int(match[2]))
         self.proxy = proxy_for(self.host)
         self.first_hop = self.proxy.host if self.proxy else self.host
+        self.server = 0  # which one to dial first, if the name has several
+
+    def at(self, server: int) -> "Endpoint":
+        """Return the endpoint for one server of this name. It stays valid if the servers move."""
+        endpoint = copy.copy(self)
+        if not self.proxy:
+            endpoint.server = server
+        return endpoint
 
     def describe_silence(self) -> str:
         return f"no response through proxy {self.proxy.address}" if self.proxy else "no response"
@@ -44,7 +53,7 @@ class Connection:
         self.posted = 0.0  # when the last request began, after any dial
         self.used = 0.0  # when the last response ended
         self.failing_since = math.inf  # of the current series of error responses
-        self._tcp = TCP(endpoint.first_hop)
+        self._tcp = TCP(endpoint.first_hop, endpoint.server)
         self._stream: Stream = self._tcp
         self._dialed = False
         self._buffer = bytearray()

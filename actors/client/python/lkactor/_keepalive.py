@@ -13,10 +13,12 @@ class KeepAliveRecord:
     """The outcome of a session's recent keepalives. Only the background thread changes it.
 
     Attributes:
+        latency: How long the last successful keepalive, or OpenSession, took.
         unexpected: The last unexpected exception since a keepalive has succeeded.
     """
 
     def __init__(self, ttl: float, opened: float, problem: Callable[[str], str]) -> None:
+        self.latency = now() - opened
         self.unexpected: Exception | None = None
         self._problem = problem  # adds what is wrong with each address to the last error
         self._succeeded = opened
@@ -46,6 +48,7 @@ class KeepAliveRecord:
     def succeeded(self, sent: float) -> None:
         if self._error:
             log(logging.INFO, "keepalives have resumed")
+        self.latency = now() - sent
         self.unexpected = None
         self._succeeded = sent
         self._error = ""

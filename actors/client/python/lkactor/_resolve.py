@@ -12,6 +12,7 @@ import _socket
 import ipaddress
 import os
 import socket
+from itertools import zip_longest
 from typing import Any
 
 from ._clock import Flag, now
@@ -61,6 +62,18 @@ class Host:
 
     def is_loopback(self) -> bool:
         return self.ip.is_loopback if self.ip else self.name == "localhost"
+
+    def servers(self) -> list[list[Any]]:
+        """Group the addresses by server, in a stable order. Each has at most one per IP version."""
+        families: dict[int, set[Any]] = {}
+        for address in self.addresses:
+            families.setdefault(address[0], set()).add(address)
+        return [list(filter(None, server)) for server in zip_longest(*map(sorted, families.values()))]
+
+    def dial_order(self, first: int) -> list[Any]:
+        """Return all addresses, beginning with those of server first, modulo their number."""
+        servers = self.servers()
+        return [address for i in range(len(servers)) for address in servers[(first + i) % len(servers)]]
 
     def prefetch(self) -> None:
         """Learn the addresses before they are needed, because the DNS may be down by then."""

@@ -39,6 +39,7 @@ KEEPALIVE_BATCHES = 4  # per interval, for all sessions of a client
 MAX_POLL = 20.0
 PATIENCE = 1.0  # how long a job keeps its unused leases while its queue stands still
 MAX_YIELDS = 10  # after that, a job keeps its leases while it waits, so it cannot starve
+MAX_SLOW_ATTEMPTS = 3  # how many in a row may fail because the service responds too late
 REPORT_WAIT_AFTER = 3.0
 REFRESH_TIMEOUT = 1.0  # how long that report waits to learn the current holders
 REPORT_RUNNING_AFTER = 10.0  # how long a block may go on after a loss before it is reported
@@ -134,6 +135,23 @@ class _WaitReport:
         for lease in leases:
             if lease.lock == self._lock:
                 logger.info("acquired lock %r after %.1f s, with token %d", lease.lock, self.waited(), lease.token)
+
+
+@dataclass
+class _Expiries:
+    """Ends a loop whose sessions or leases keep expiring because the service is slow."""
+
+    ttl: float
+    slow: int = 0  # in a row
+
+    def count(self, latency: float) -> None:
+        # A lease must last for the round trip that grants it, and for the one that extends it.
+        self.slow = self.slow + 1 if latency > self.ttl / 3 else 0
+        if self.slow == MAX_SLOW_ATTEMPTS:
+            raise errors.UnavailableError(
+                f"the lock service takes {latency:.3g} s to respond, so leases with a TTL of {self.ttl:g} s "
+                "expire before they can be used; raise ttl"
+            )
 
 
 @dataclass
@@ -251,6 +269,7 @@ class Session:
         deadline = math.inf if options.timeout is None else now() + options.timeout
         in_use = any(not request.done for request in self._requests.copy())
         job = _Job(current_caller(wait), deadline, ordered=in_use or options.is_ordered())
+        expiries = _Expiries(self._ttl)
         while True:
             job.requests = {}
             requests: tuple[_Request, ...] = ()
@@ -273,6 +292,8 @@ class Session:
                 except (errors.DeadlockError, errors.LeaseLostError) as e:
                     if not self._may_start_over(job, e):
                         raise
+                    if isinstance(e, errors.LeaseLostError):
+                        expiries.count(self._keepalives.latency)
                     if now() < deadline:
                         continue
                     last = list(job.requests)[-1]
@@ -435,6 +456,7 @@ class Session:
             body["willWait"] = True
         elif job.has_waited:
             body["waited"] = duration(report.waited())
+        expiries = _Expiries(self._ttl)
         while True:
             result = await self._call(wait, _acquire_call(body, 0), respond_by)
             status = result.response["status"]
@@ -455,6 +477,7 @@ class Session:
                 respond_by = max(respond_by, now() + self._connect_timeout)
             if self._accept(request, lock, result):
                 return
+            expiries.count(now() - result.sent)
 
     async def _poll(self, wait: Waiter, job: _Job, request: _Request, body: Message, queued: Message) -> Result:
         """Wait until a queued request is decided."""
@@ -617,12 +640,14 @@ class Session:
         def failed(error: str) -> None:
             self._open_failure = error
 
+        expiries = _Expiries(self._ttl)
         while True:
             call = Call("OpenSession", body, failed=failed)
             opened = await self._transport.call(wait_in_background, call, deadline, check)
             # After a stall, the session would expire before its first keepalive.
             if now() - opened.sent <= 0.9 * self._ttl or now() >= deadline:
                 return opened
+            expiries.count(now() - opened.sent)
 
     async def _keep_alive(self, opened: float) -> None:
         """Send keepalives until the session ends (step 2)."""

@@ -7,6 +7,7 @@ a second copy of the package, because sessions of other tests may still be runni
 import importlib.util
 import json
 import math
+import socket
 import sys
 from collections import defaultdict
 from dataclasses import dataclass
@@ -30,6 +31,10 @@ Flag = simulated._clock.Flag
 
 def about(expected):
     return pytest.approx(expected, abs=0.002)
+
+
+def address_info(ip):
+    return socket.AF_INET6 if ":" in ip else socket.AF_INET, socket.SOCK_STREAM, 0, "", (ip, 0)
 
 
 def status(name, **fields):
@@ -76,8 +81,9 @@ class Simulation:
         down: The members that refuse connections.
         busy: The locks for which requests are queued.
         leases: What the responses list, by session and lock.
-        dns: The result of each lookup: a Late with an IP address or an exception.
+        dns: The result of each lookup: a Late with IP addresses, separated by spaces, or an error.
         ip: Where the members are. Dials of any other address get no response.
+        hosts: Further addresses, each with the member that it leads to whatever the port.
         buffering: A proxy holds each response back until it is complete.
         dial_time: How long it takes to connect.
         jitter: Where in its range each random number is, from 0 to 1.
@@ -91,6 +97,7 @@ class Simulation:
         self.leases = defaultdict(dict)
         self.dns = Late(0, "10.0.0.1")
         self.ip = "10.0.0.1"
+        self.hosts = {}
         self.buffering = False
         self.dial_time = 0
         self.lookups = []  # the members, in order
@@ -161,7 +168,7 @@ class Simulation:
         def getaddrinfo(name, port, *_):
             if isinstance(dns.response, Exception):
                 raise dns.response
-            return [dns.response]
+            return [address_info(ip) for ip in dns.response.split()]
 
         def finish():
             self._resolver.getaddrinfo = getaddrinfo
@@ -239,16 +246,19 @@ class Simulation:
 class TCP(simulated._stream.TCP):
     """Looks its host up as usual, but opens no socket."""
 
-    def __init__(self, host, simulation):
-        super().__init__(host)
+    def __init__(self, endpoint, simulation):
+        super().__init__(endpoint.host, endpoint.server)
+        self.member = chr(endpoint.host.port)
         self.simulation = simulation
 
     async def _connect(self, address, cancel, deadline):
         sim = self.simulation
-        await self._wait_for_any([cancel], START + sim.time + (sim.dial_time if address == sim.ip else NEVER))
+        ip = address[4][0]
+        self.member = sim.hosts.get(ip, self.member)
+        await self._wait_for_any([cancel], START + sim.time + (sim.dial_time if ip in (sim.ip, *sim.hosts) else NEVER))
         if cancel.is_set() or self._closed.is_set():
             raise ConnectionAbortedError("closed")
-        if chr(self._host.port) in sim.down:
+        if self.member in sim.down:
             raise ConnectionRefusedError("refused")
 
 
@@ -261,7 +271,7 @@ class Connection:
         self.used = 0
         self.failing_since = NEVER
         self.silent = False  # the network drops its packets
-        self.tcp = TCP(endpoint.host, simulation)
+        self.tcp = TCP(endpoint, simulation)
         self.dns_problem = self.tcp.dns_problem
         self.member = chr(endpoint.host.port)
         self.simulation = simulation
@@ -278,6 +288,7 @@ class Connection:
     async def dial(self, tls):
         if not self.tcp._connected:
             await self.tcp.dial()
+            self.member = self.tcp.member
 
     async def post(self, path, headers, data):
         sim = self.simulation

@@ -1,6 +1,7 @@
 """The schedule of retries, searches and batches, on a fake clock."""
 
 import logging
+from contextlib import suppress
 from itertools import pairwise
 
 import pytest
@@ -86,6 +87,19 @@ def test_search_ends_when_no_call_needs_it(sim):
     sim.run(0.5)
     assert sim.open_connections() == 0
     assert sim.route("ListEvents") == "b"
+
+
+@pytest.mark.parametrize("pause", [0, 1, 6, 60])
+@pytest.mark.parametrize("fault", [FROZEN, LEADERLESS, Late(3, LEADERLESS)])
+@pytest.mark.parametrize("failed", ["a", "ab"])
+def test_callers_with_short_timeouts_fail_over(sim, failed, fault, pause):
+    client = warm(sim, "abc", connect_timeout=0.1)
+    sim.always = dict.fromkeys(failed, fault)
+    for _ in range(5 if pause else 40):
+        with suppress(lkactor.UnavailableError):
+            client.read("a", "k")
+        sim.run(pause)
+    client.read("a", "k")
 
 
 def test_slow_attempt_can_still_succeed_and_reports_its_own_send_time(sim):
@@ -392,6 +406,17 @@ def test_write_that_may_have_had_an_effect_is_not_repeated(sim, response):
     pytest.raises(lkactor.OutcomeUnknownError, sim.client("abc", connect_timeout=1).write, "a", "k", "v", 1)
     sim.run(20)
     assert sim.route("Write") == "a"
+
+
+@pytest.mark.parametrize("offset", [-0.01, 0, 0.01])
+@pytest.mark.parametrize("refused, writes", [("ListEvents", 1), ("Write", 2)])
+def test_write_is_sent_once_after_a_refusal_that_coincides_with_a_timer(sim, refused, writes, offset):
+    client = warm(sim, "abc", ttl=8)  # an attempt is overdue after 1 s
+    sim.script[refused] = [Late(1 + offset, LEADERLESS)]
+    sim.always["Write"] = Late(5)
+    client.write("a", "k", "v", 1)
+    sim.run(20)
+    assert len(sim.bodies("Write")) == writes
 
 
 def test_write_in_flight_outlasts_the_connect_timeout_and_a_failover(sim):

@@ -4,7 +4,7 @@ import logging
 import socket
 
 import pytest
-from simulation import NEVER, Late, Reject, about, simulated
+from simulation import NEVER, Late, Reject, about, address_info, simulated
 
 import lkactor
 
@@ -95,6 +95,16 @@ def test_addresses_are_kept_during_an_outage_and_with_tls(sim, error, others):
     assert redial(sim, client) == about(0)
 
 
+@pytest.mark.parametrize("dns", [Late(10, UNREACHABLE), Late(NEVER)], ids=["resolver", "client"])
+def test_addresses_are_kept_after_a_lookup_has_timed_out(sim, dns):
+    client = sim.client()
+    client.read("a", "k")
+    sim.dns = dns
+    for _ in range(3):
+        assert redial(sim, client) == about(0.25)
+        sim.run(61)
+
+
 def test_same_answer_does_not_restart_a_dial(sim):
     client = sim.client()
     client.read("a", "k")
@@ -167,7 +177,7 @@ def test_lost_lease_blames_the_dns_after_another_error(sim):
 
 def test_error_names_an_address_that_did_not_resolve_although_the_call_failed_elsewhere(sim):
     client = sim.client("ab", connect_timeout=5)
-    client._transport._endpoints[0].host.addresses = [IP]
+    client._transport._endpoints[0].host.addresses = [address_info(IP)]
     sim.dns = Late(0, UNREACHABLE)
     sim.always["a"] = Reject("NOT_LOGGED")
     error = pytest.raises(lkactor.UnavailableError, client.acquire, "a")
@@ -182,7 +192,74 @@ def test_error_does_not_blame_the_dns_for_a_member_that_is_connected(sim):
     pytest.raises(lkactor.UnavailableError, redial, sim, client).match("no response$")
 
 
+# One name for all members
+
+
+def share_name(sim):
+    sim.hosts = {"10.0.0.1": "a", "10.0.0.2": "b", "10.0.0.3": "c"}
+    sim.dns = Late(0, " ".join(sim.hosts))
+
+
+@pytest.mark.parametrize("fault", [Late(NEVER), Reject("NOT_LOGGED")], ids=["frozen", "cut off"])
+@pytest.mark.parametrize("failed", ["a", "ab", "ac"])
+def test_each_address_of_a_name_is_an_endpoint(sim, failed, fault):
+    share_name(sim)
+    with sim.client().lock("a"):
+        sim.always = dict.fromkeys(failed, fault)
+        sim.client(connect_timeout=3).read("a", "k")
+        sim.run(60)
+
+
+def test_client_follows_a_name_that_gains_and_loses_addresses(sim):
+    with sim.client().lock("a"):
+        share_name(sim)
+        sim.always = {"a": Late(NEVER)}
+        sim.run(30)
+        sim.dns = Late(0, IP)
+        sim.always = dict.fromkeys("bc", Late(NEVER))
+        sim.run(30)
+
+
+def test_clients_spread_over_the_addresses_of_a_name(sim):
+    share_name(sim)
+    for step in range(19):
+        sim.jitter = step / 19
+        sim.client().read("a", "k")
+    assert set(sim.route("Read")) == set("abc")
+
+
+def test_servers_of_a_name_are_sorted_and_have_an_address_of_each_version():
+    host = simulated._resolve.Host("locks", 1)
+    host.addresses = [address_info(ip) for ip in ("fd::1", NEW_IP, IP, NEW_IP)]
+    assert len(host.servers()) == 2
+    assert [address[4][0] for address in host.dial_order(3)] == [NEW_IP, "fd::1", IP]
+
+
+def test_error_mentions_a_problem_of_a_name_once(sim):
+    share_name(sim)
+    sim.always = dict.fromkeys("abc", Late(NEVER))
+    error = pytest.raises(lkactor.UnavailableError, sim.client(connect_timeout=8).read, "a", "k")
+    assert str(error.value).count("no response") == 1
+
+
 # Distance
+
+
+@pytest.mark.parametrize("slow, latency", [("a", 0.7), ("a", 1.5), ("Acquire", 1.5)])
+def test_job_fails_if_the_latency_makes_its_ttl_unusable(sim, slow, latency):
+    sim.always[slow] = Late(latency)
+    with pytest.raises(lkactor.UnavailableError, match=f"takes {latency} s .* TTL of 1 s .*; raise ttl"):
+        with sim.client(ttl=1).lock_all(["a", "b"]):
+            pytest.fail("the work has started")
+    sim.run(60)
+
+
+def test_occasional_late_grants_do_not_add_up(sim):
+    with sim.client(ttl=1).session() as session:
+        for _ in range(5):
+            sim.script["Acquire"] = [Late(1), Late(2), Late(2)]  # the first attempt and its retries
+            with session.lock("a"):
+                pass
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,5 @@
 import select
+import shutil
 from pathlib import Path
 
 import pytest
@@ -35,6 +36,23 @@ def test_rejected_certificate_is_reloaded(secure):
     pytest.raises(lkactor.PermissionDeniedError, token, client, "a")
     Path("job.pem").replace("stranger.pem")
     Path("job.key").replace("stranger.key")
+    assert token(client, "a") == 1
+
+
+@pytest.mark.parametrize("content", [None, b"", b"\xff half written"])
+@pytest.mark.parametrize("file", ["ca.pem", "own.pem", "job.key", "api.key"])
+def test_failed_reload_keeps_the_credentials(secure, file, content):
+    shutil.copy("server.pem", "ca.pem")
+    shutil.copy("job.pem", "own.pem")
+    client = lkactor.Client(ca="ca.pem", cert="own.pem", key="job.key", api_key_file="api.key")
+    credentials = client._transport._credentials
+    setting = "headers" if file == "api.key" else "tls"
+    before = getattr(credentials, setting)
+    Path(file).unlink()
+    if content is not None:
+        Path(file).write_bytes(content)
+    credentials.reload()
+    assert getattr(credentials, setting) is before
     assert token(client, "a") == 1
 
 
