@@ -59,7 +59,7 @@ func TestDNSOutage(t *testing.T) {
 // with the first address fails, but still accepts connections.
 func TestOneNameForAllMembers(t *testing.T) {
 	t.Parallel()
-	kinds := []kind{goKind, runKind("run")}
+	kinds := allKinds
 	for name, fault := range map[string]func(*cluster, *member){
 		"frozen": func(c *cluster, m *member) { check(c.t, m.cmd.Process.Signal(syscall.SIGSTOP)) },
 		"cut off": func(c *cluster, m *member) {
