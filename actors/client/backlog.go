@@ -97,8 +97,14 @@ func (b *backlog) newTicket() ticket { return ticket(b.lastTicket.Add(1)) }
 // admit waits until e may open a session, or until ctx is done or closed is closed. If it reports
 // true, the caller must call endOpen. Either way, the caller may then read e.lock.
 func (b *backlog) admit(ctx context.Context, closed <-chan struct{}, e *entrant) bool {
-	e.admitted = make(chan struct{})
 	b.mu.Lock()
+	// No job is ready while sessions may be opened, so this overtakes none.
+	if b.opens < maxOpens && b.requests < manyRequests {
+		b.opens++
+		b.mu.Unlock()
+		return true
+	}
+	e.admitted = make(chan struct{})
 	e.join(b.ready)
 	b.dispatch()
 	b.mu.Unlock()

@@ -121,6 +121,9 @@ func (s *Session) newKeepAliveCall() *transport.Call {
 // yieldToKeepAlives waits for the keepalives that are already queued, so that a client which cannot
 // keep up with its sessions opens few more.
 func (c *Client) yieldToKeepAlives(ctx context.Context) {
+	if len(c.keepAlives) < maxKeepAlives {
+		return
+	}
 	select {
 	case c.keepAlives <- struct{}{}:
 		<-c.keepAlives

@@ -339,3 +339,26 @@ func BenchmarkAppend(b *testing.B) {
 	}
 	r.Close()
 }
+
+func TestFewEventsWaitBrieflyForMore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := open(t, t.TempDir())
+		defer r.Close()
+		hasPending := func() bool {
+			synctest.Wait()
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			return r.pendingBytes > 0
+		}
+		record(t, r, 1, 1) // begins the file, which wakes the writer
+		synctest.Wait()
+		for command := uint64(2); command < 5; command++ {
+			record(t, r, command, command)
+			waited := hasPending()
+			time.Sleep(writeDelay)
+			if !waited || hasPending() {
+				t.Errorf("command %d: waited = %t, and pending afterwards = %t", command, waited, hasPending())
+			}
+		}
+	})
+}
