@@ -216,8 +216,8 @@ func TestCanceledSearchStops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := start(t, tempDir(t), Config{History: true})
 		open := openRequest()
-		open.Metadata = map[string]string{"padding": strings.Repeat("x", 4000)}
-		for range 100 {
+		open.Metadata = map[string]string{"padding": strings.Repeat("x", 1000)}
+		for range 400 {
 			m.do(open)
 		}
 		ctx, cancel := context.WithCancel(t.Context())

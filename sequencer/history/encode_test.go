@@ -3,6 +3,7 @@ package history
 import (
 	"bytes"
 	"reflect"
+	"strings"
 	"testing"
 	"time"
 
@@ -78,6 +79,37 @@ func TestEveryFieldSurvivesEncoding(t *testing.T) {
 		}
 		if again := AppendLine(nil, e); !bytes.Equal(again, line) {
 			t.Errorf("the same event is both %s and %s", line, again)
+		}
+	}
+}
+
+func TestE3_EventsRepeatOnlyPartOfALargeSession(t *testing.T) {
+	x := func(n int) string { return strings.Repeat("x", n) }
+	control := func(n int) string { return strings.Repeat("\x01", n) }
+	session := func(name string, pairs ...string) *pb.SessionInfo {
+		s := &pb.SessionInfo{Id: "id", Name: name, User: "eve", Age: 7, Metadata: make(map[string]string)}
+		for i := 0; i < len(pairs); i += 2 {
+			s.Metadata[pairs[i]] = pairs[i+1]
+		}
+		return s
+	}
+	for name, test := range map[string]struct{ in, want *pb.SessionInfo }{
+		"at the limit":   {session("n", "k", x(1016)), session("n", "k", x(1016))},
+		"above it":       {session("n", "k", x(1017)), session("n")},
+		"longest name":   {session(x(1024), "k", "v"), session(x(1024))},
+		"escaped name":   {session(control(169) + "é" + control(800)), session(control(169) + "…")},
+		"escaped value":  {session("n", "k", control(200), "pid", "1"), session("n", "pid", "1")},
+		"escaped key":    {session("n", strings.Repeat(`"\`, 300), "v"), session("n")},
+		"shortest first": {session("n", "a", x(700), "b", x(600), "c", x(600)), session("n", "b", x(600))},
+		"host first":     {session("n", "a", x(500), "host", x(600)), session("n", "host", x(600))},
+	} {
+		original := proto.CloneOf(test.in)
+		got := DecodeLine(AppendLine(nil, &pb.Event{Session: test.in, Blocker: &pb.Event{Session: test.in}}))
+		if !proto.Equal(got.Session, test.want) || !proto.Equal(got.Blocker.Session, test.want) {
+			t.Errorf("%s: got %v, want the session %v", name, got, test.want)
+		}
+		if !proto.Equal(test.in, original) {
+			t.Errorf("%s: the caller's session was modified", name)
 		}
 	}
 }
