@@ -90,6 +90,14 @@ func TestRemovedMembersDoNotBlockTheLastOne(t *testing.T) {
 		must(t, c.leader().RemoveMember(t.Context(), "b"))
 		c.members["a"].stop()
 		c.start("a").acquire("L")
+
+		c.stopAll()
+		c.start("a").acquire("M")
+
+		c.members["a"].stop()
+		must(t, os.RemoveAll(c.members["b"].dir))
+		c.startAlone("b")
+		c.start("a").wantWaiting(`member "b" holds another one`)
 	})
 }
 

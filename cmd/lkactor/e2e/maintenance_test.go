@@ -143,12 +143,15 @@ func TestShrinkingToOneVoterWarns(t *testing.T) {
 	c.running["c"].stop()
 	const warning = `^lkactor: warning: "b" is one of only two voters`
 	c.await("lkactor cluster replace b localhost:1", warning)
-	c.await("lkactor cluster remove b", warning+`.*\nlkactor: after that, remove all --cluster\* flags`)
+	c.await("lkactor cluster remove b", warning)
 
-	// Follow that advice.
+	// The last member restarts both with its old list and without one.
 	c.env = append(c.env, "LKACTOR_SERVER="+c.endpoints[0])
 	c.await("lkactor cluster transfer-leader a; lkactor cluster remove b", `\nNAME.*\na +\S+ +leader.*\n$`)
 	c.running["b"].stop()
+	c.running["a"].stop()
+	c.startMembers("lkactor", "a")
+	c.await("lkactor run --lock a -- echo ran", "^ran")
 	c.running["a"].stop()
 	c.flags["a"], _, _ = strings.Cut(c.flags["a"], " --cluster")
 	c.startMembers("lkactor", "a")

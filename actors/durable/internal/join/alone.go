@@ -12,6 +12,9 @@ import (
 // A single server, a restored backup and a cluster that has shrunk all hold a one-member cluster,
 // which needs no other member's vote. If it is started with a list of other members, they may be
 // granting the same locks. It therefore starts Raft only after each has confirmed that it is not.
+//
+// A removed member need not respond, because its name can never return to this cluster. It is still
+// asked, in case it has since become part of another one.
 
 // confirmAlone queries every other listed member once. It returns nil if this member may start
 // Raft, and otherwise the reason for waiting.
@@ -21,8 +24,10 @@ func (j *Joiner) confirmAlone(ctx context.Context, dialer *peer.Dialer) error {
 	for _, other := range j.others() {
 		report, err := Probe(ctx, dialer, other)
 		if _, wrongName := errors.AsType[*WrongNameError](err); err != nil && !wrongName {
-			silent = append(silent, other.Name)
-			causes = append(causes, err.Error())
+			if !j.members.IsRemovedName(other.Name) {
+				silent = append(silent, other.Name)
+				causes = append(causes, err.Error())
+			}
 			continue
 		}
 		if err == nil {

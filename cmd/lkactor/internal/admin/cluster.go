@@ -47,9 +47,7 @@ func NewCluster() *cobra.Command {
 		clusterAction("remove NAME", "remove c",
 			"Remove a follower, and retire its name for good", cli.ExactArgs(1, "one name"),
 			func(ctx context.Context, admin cli.AdminConn, args []string) (clusterResponse, error) {
-				if warnOfLastVoter(ctx, cmd.ErrOrStderr(), admin, args[0]) {
-					cli.PrintLine(cmd.ErrOrStderr(), lastMemberAdvice)
-				}
+				warnOfLastVoter(ctx, cmd.ErrOrStderr(), admin, args[0])
 				return admin.RemoveMember(ctx, &pb.RemoveMemberRequest{Name: args[0]})
 			}),
 		clusterAction("replace NAME HOST:PORT", "replace c locks-4:7421",
@@ -129,16 +127,13 @@ func clusterAction(use, example, short string, args cobra.PositionalArgs,
 	})
 }
 
-const lastMemberAdvice = "lkactor: after that, remove all --cluster* flags and LKACTOR_CLUSTER* variables from the " +
-	"last member's settings, or it will wait for the removed members at its next start"
-
-// warnOfLastVoter prints a warning if removing the named member would leave one voter, and reports
-// whether it did. If the leader changes meanwhile, the removed member may be the only one to learn
-// of its removal. A replacement also removes the old member before it promotes the new one.
-func warnOfLastVoter(ctx context.Context, stderr io.Writer, admin cli.AdminConn, name string) bool {
+// warnOfLastVoter prints a warning if removing the named member would leave one voter. If the
+// leader changes meanwhile, the removed member may be the only one to learn of its removal. A
+// replacement also removes the old member before it promotes the new one.
+func warnOfLastVoter(ctx context.Context, stderr io.Writer, admin cli.AdminConn, name string) {
 	resp, err := admin.GetClusterStatus(ctx, new(pb.GetClusterStatusRequest))
 	if err != nil {
-		return false // the change may still succeed, and otherwise reports the cause itself
+		return // the change may still succeed, and otherwise reports the cause itself
 	}
 	var voters []string
 	for _, m := range resp.GetCluster().GetMembers() {
@@ -147,12 +142,11 @@ func warnOfLastVoter(ctx context.Context, stderr io.Writer, admin cli.AdminConn,
 		}
 	}
 	if len(voters) != 2 || !slices.Contains(voters, name) {
-		return false
+		return
 	}
 	cli.PrintLine(stderr, fmt.Sprintf("lkactor: warning: %q is one of only two voters; if the leader changes "+
 		"during its removal, the other may need its vote, so keep it running on its data directory until "+
 		"'lkactor cluster status' shows that the change is complete and that there is a leader", name))
-	return true
 }
 
 // checkLeader returns an error unless the cluster has a leader that can serve requests. Checking
