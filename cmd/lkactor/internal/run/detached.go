@@ -65,7 +65,8 @@ func sessionCommand(cmd *cobra.Command, act sessionAction) *cobra.Command {
 func checkSessionID(id string) error {
 	if id == "" {
 		return cli.Exitf(cli.ExitUsage, "%s is not set\nSource the output of 'lkactor acquire' first, as in "+
-			"'. ./lease.env'. A job of 'lkactor run' needs no renew or release.", sessionVariable)
+			"'. ./lease.env'. A job of 'lkactor run' needs no renew or release. They act on all locks of a session, "+
+			"so run them outside 'lkactor select'.", sessionVariable)
 	}
 	if parsed, err := uuid.Parse(id); err != nil || parsed.String() != id {
 		return cli.Exitf(cli.ExitUsage, "%s is %.100q, which is not a session ID\n"+

@@ -21,7 +21,8 @@ func newSelect() *cobra.Command {
 		Long: `Inside a job that holds several locks, run the command with the variables that
 'lkactor run' would set for the named lock alone, such as LKACTOR_TOKEN and
 LKACTOR_SCOPE. Use --lock NAME for a shared lock or a semaphore too.
-select acquires nothing and does not contact the service.
+select acquires nothing and does not contact the service. Run 'lkactor renew'
+and 'lkactor release' outside it, because they act on all locks of a session.
 
 The exit code is that of the command, or 64 if the job does not have the lock.`,
 		Example: `  lkactor run --lock catalog --lock exports/daily -- \
@@ -45,7 +46,9 @@ The exit code is that of the command, or 64 if the job does not have the lock.`,
 			if err := cmd.Context().Err(); err != nil {
 				return cli.ServiceError(err)
 			}
-			failure := guard.Exec(args, environmentWith(leaseVariables([]Lease{l})))
+			// With the session, a command that was written for one lock would release them all.
+			variables := append(leaseVariables([]Lease{l}), variable{name: sessionVariable})
+			failure := guard.Exec(args, environmentWith(variables))
 			return cli.Exitf(failure.Code, "start %s: %s", args[0], failure.StartError)
 		},
 	}
