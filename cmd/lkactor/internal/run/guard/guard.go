@@ -103,7 +103,7 @@ type guard struct {
 
 	// These record which processes have been sent SIGTERM. Many programs skip their cleanup if they
 	// receive it twice.
-	sigtermSentToMain  bool
+	sigtermForwarded   bool
 	sigtermSentToGroup bool
 	sigtermSentToAll   bool
 }
@@ -165,15 +165,25 @@ func (g *guard) apply(u update) {
 	if u.Signal != 0 && g.exitedAt == 0 {
 		delivered := u.ToGroup && g.inGroup(g.job.pid)
 		if !delivered {
-			_ = syscall.Kill(g.job.pid, u.Signal)
+			_ = syscall.Kill(g.recipient(u.Signal), u.Signal)
+		}
+		if u.Signal == syscall.SIGTERM {
+			g.sigtermForwarded = true
 		}
 	}
-	if u.Signal == syscall.SIGTERM {
-		g.sigtermSentToMain = true
-		if u.ToGroup {
-			g.sigtermSentToGroup = true
-		}
+	if u.Signal == syscall.SIGTERM && u.ToGroup {
+		g.sigtermSentToGroup = true
 	}
+}
+
+// recipient returns the argument for kill(2) that forwards s. A job with its own process group gets
+// SIGTERM as a whole, because the guard could not reach the other processes later without signaling
+// the main one again.
+func (g *guard) recipient(s syscall.Signal) int {
+	if s == syscall.SIGTERM && !sharesGroup {
+		return -g.job.pid
+	}
+	return g.job.pid
 }
 
 func (g *guard) inGroup(pid int) bool {
@@ -243,7 +253,7 @@ func (g *guard) enforce() {
 // receivedSIGTERM reports whether a process has received a SIGTERM that was sent to the wrapper or
 // its group.
 func (g *guard) receivedSIGTERM(pid int) bool {
-	if g.sigtermSentToMain && pid == g.job.pid {
+	if g.sigtermForwarded && pid == g.recipient(syscall.SIGTERM) {
 		return true
 	}
 	return g.sigtermSentToGroup && g.inGroup(pid)

@@ -1,3 +1,5 @@
+//go:build !portableguard
+
 package guard
 
 import (
@@ -171,5 +173,16 @@ func TestWitnessRemembersSignalsToTheGroup(t *testing.T) {
 		expect("saw one that the wrapper has not handled", w.saw(syscall.SIGUSR1), true)
 		w.close()
 		expect("processes are left", len(descendants()) > 0, false)
+	})
+}
+
+func TestEachProcessGetsOneSIGTERM(t *testing.T) {
+	runScenarios(t, []scenario{
+		{
+			name: "the main process first",
+			script: `(trap 'echo child; : >done' TERM; : >ready; idle) & await ready
+				trap 'echo main; left 19m' TERM; kill -TERM $WRAPPER; idle; wait`,
+			want: "main; child; code 0, lost",
+		},
 	})
 }

@@ -1,4 +1,6 @@
-//go:build unix && !linux
+//go:build unix && (!linux || portableguard)
+
+// The tag portableguard selects this file on Linux too, so that it can be tested there.
 
 package guard
 

@@ -160,12 +160,6 @@ func TestSignalsToTheWrapperReachTheJob(t *testing.T) {
 			want: "HUP; QUIT; USR1; WINCH; code 0",
 		},
 		{name: "nohup", setup: `trap '' HUP`, script: `kill -HUP $WRAPPER $$; echo alive`, want: "alive; code 0"},
-		{
-			name: "no second SIGTERM",
-			script: `(trap 'echo child; : >done' TERM; : >ready; idle) & await ready
-				trap 'echo main; left 19m' TERM; kill -TERM $WRAPPER; idle; wait`,
-			want: "main; child; code 0, lost",
-		},
 	})
 }
 
