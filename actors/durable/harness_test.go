@@ -9,7 +9,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net"
-	"os"
 	"path/filepath"
 	"runtime"
 	"runtime/debug"
@@ -30,7 +29,9 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/files"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/filetest"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/node"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/store"
 	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer"
@@ -61,6 +62,7 @@ func TestMain(m *testing.M) {
 	debug.SetGCPercent(400) // the tests allocate heavily but retain little
 	wal.SegmentSizeBytes = testSegmentBytes
 	files.Sync = syncOnSimDisk
+	store.ConfigureLog = filetest.ConfigureLog
 	m.Run()
 }
 
@@ -111,15 +113,7 @@ func runBubble(t *testing.T, name string, f func(*testing.T)) {
 	t.Run(name, func(t *testing.T) { synctest.Test(t, f) })
 }
 
-// tempDir is like t.TempDir, but prefers a file system on which syncs cost nothing.
-func tempDir(t testing.TB) string {
-	dir, err := os.MkdirTemp("/dev/shm", "lkactor-test-")
-	if err != nil {
-		return t.TempDir()
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	return dir
-}
+var tempDir = filetest.TempDir
 
 // freeAddresses returns unused loopback addresses, below the range of ephemeral ports.
 func freeAddresses(t testing.TB, names ...string) map[string]string {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/leasekeeper/lkactor/actors/durable/internal/filetest"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/store"
 )
 
@@ -27,14 +28,14 @@ var errPowerCut = errors.New("the power is off")
 // simDisks holds the disks of all simulations, by the roots of their volumes.
 var simDisks sync.Map
 
-// syncOnSimDisk replaces files.Sync. It really syncs the files that are not on a simDisk.
+// syncOnSimDisk replaces files.Sync. It passes on the files that are not on a simDisk.
 func syncOnSimDisk(file *os.File) error {
 	for dir := file.Name(); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		if d, ok := simDisks.Load(dir); ok {
 			return d.(*simDisk).syncFile(file.Name())
 		}
 	}
-	return file.Sync()
+	return filetest.Sync(file)
 }
 
 // A writePhase is a moment in a write and its sync.
@@ -155,6 +156,9 @@ func (d *simDisk) writeLog(write func() error) error {
 		}
 		if err := d.volume.beginLogWrite(filepath.Join(d.dir, store.LogDir)); err != nil {
 			return err
+		}
+		if filetest.SkipsSyncs(d.dir) {
+			return write()
 		}
 		return requireLogSync(write)
 	}

@@ -1,10 +1,52 @@
-// Package filetest provides faulty files for the tests of the journal's packages.
+// Package filetest provides fast directories and faulty files for the tests of the journal's packages.
 package filetest
 
 import (
 	"os"
+	"path/filepath"
+	"strings"
 	"testing"
+
+	"go.etcd.io/etcd/server/v3/storage/wal"
 )
+
+// unsyncedDir is the name of a directory in which syncs are skipped.
+const unsyncedDir = "lkactor-unsynced"
+
+// TempDir is like t.TempDir, but syncs cost nothing in the directory. The tests make tens of
+// thousands, which would take minutes on a laptop's disk. If the system has no file system in
+// memory, [Sync] and [ConfigureLog] skip the syncs, so TestMain should install them.
+func TempDir(t testing.TB) string {
+	t.Helper()
+	if dir, err := os.MkdirTemp("/dev/shm", "lkactor-test-"); err == nil {
+		t.Cleanup(func() { _ = os.RemoveAll(dir) })
+		return dir
+	}
+	dir := filepath.Join(t.TempDir(), unsyncedDir)
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
+
+// SkipsSyncs reports whether path is in a directory of [TempDir] whose syncs are skipped.
+func SkipsSyncs(path string) bool { return strings.Contains(path, unsyncedDir) }
+
+// Sync replaces files.Sync.
+func Sync(file *os.File) error {
+	if !SkipsSyncs(file.Name()) {
+		return file.Sync()
+	}
+	_, err := file.Stat() // like a sync, this fails if the file is closed
+	return err
+}
+
+// ConfigureLog replaces store.ConfigureLog.
+func ConfigureLog(dir string, log *wal.WAL) {
+	if SkipsSyncs(dir) {
+		log.SetUnsafeNoFsync()
+	}
+}
 
 // Unsyncable returns a file that accepts writes but fails to sync, so that a test can see when it
 // is synced. It skips the test if the system has no such file.

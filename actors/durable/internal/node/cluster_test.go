@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -19,6 +18,8 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/leasekeeper/lkactor/actors/durable/internal/files"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/filetest"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/store"
 )
@@ -43,16 +44,17 @@ func must(t *testing.T, err error) {
 	}
 }
 
+func TestMain(m *testing.M) {
+	files.Sync = filetest.Sync
+	store.ConfigureLog = filetest.ConfigureLog
+	m.Run()
+}
+
 func writeNoState(io.Writer) error { return nil }
 
 // foundStore returns the store of a founder of the cluster of a, b and c.
 func foundStore(t *testing.T, o store.Options) *store.Store {
-	dir, err := os.MkdirTemp("/dev/shm", "lkactor-test-") // there, syncs cost nothing
-	if err != nil {
-		dir = t.TempDir()
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	s, _, err := store.Open(dir, o)
+	s, _, err := store.Open(filetest.TempDir(t), o)
 	must(t, err)
 	t.Cleanup(func() { _ = s.Close() })
 	must(t, s.Found(founders, writeNoState))

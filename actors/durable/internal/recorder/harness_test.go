@@ -5,7 +5,6 @@ import (
 	"bytes"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -13,6 +12,8 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/leasekeeper/lkactor/actors/durable/internal/files"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/filetest"
 	"github.com/leasekeeper/lkactor/sequencer/history"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -24,15 +25,12 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// tempDir is like t.TempDir, but prefers a file system on which syncs cost nothing.
-func tempDir(t *testing.T) string {
-	dir, err := os.MkdirTemp("/dev/shm", "lkactor-test-")
-	if err != nil {
-		return t.TempDir()
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	return dir
+func TestMain(m *testing.M) {
+	files.Sync = filetest.Sync
+	m.Run()
 }
+
+var tempDir = filetest.TempDir
 
 // open returns a recorder without size limits. Any warning fails the test.
 func open(t testing.TB, dir string) *Recorder {

@@ -12,6 +12,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/leasekeeper/lkactor/actors/durable/internal/files"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/filetest"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
 )
 
@@ -19,6 +21,8 @@ const sectorBytes = 512
 
 func TestMain(m *testing.M) {
 	wal.SegmentSizeBytes = 4 << 10
+	files.Sync = filetest.Sync
+	ConfigureLog = filetest.ConfigureLog
 	m.Run()
 }
 
@@ -29,15 +33,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// tempDir is like t.TempDir, but prefers a file system on which syncs cost nothing.
-func tempDir(t testing.TB) string {
-	dir, err := os.MkdirTemp("/dev/shm", "lkactor-test-")
-	if err != nil {
-		return t.TempDir()
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	return dir
-}
+var tempDir = filetest.TempDir
 
 var (
 	founders = []member.Member{{ID: 1, Name: "a", Voter: true}, {ID: 2, Name: "b", Voter: true}}

@@ -22,6 +22,10 @@ const segmentBytes = 4 << 20
 // The library has only this global setting. It does not affect which files can be read.
 func init() { wal.SegmentSizeBytes = segmentBytes }
 
+// ConfigureLog is called with each log that is opened for writing. Only tests replace it, because
+// the library's syncs do not go through files.Sync.
+var ConfigureLog = func(string, *wal.WAL) {}
+
 // A logWriter appends to etcd's log, and keeps the mark in step with it.
 type logWriter struct {
 	wal      *wal.WAL
@@ -45,6 +49,7 @@ func createLog(dir string) error {
 	if err != nil {
 		return err
 	}
+	ConfigureLog(path, w)
 	if err := w.Close(); err != nil {
 		return err
 	}
@@ -90,6 +95,7 @@ func openWAL(dir string, verified *scan) (*wal.WAL, error) {
 	if err != nil {
 		return nil, err
 	}
+	ConfigureLog(dir, w)
 	// The library accepts no writes until it has read to the end.
 	if _, _, _, err := w.ReadAll(); err != nil {
 		return nil, errors.Join(err, w.Close())
