@@ -29,6 +29,17 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run ${{ matrix.stage }}
 
+  macos:
+    runs-on: macos-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-go@v5
+        with:
+          go-version: "1.26"
+      - run: go run ./cmd/lkactor replay docs/examples/inc-5127.json
+      - run: go test ./...
+
   vulnerabilities:
     runs-on: ubuntu-latest
     steps:
