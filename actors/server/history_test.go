@@ -26,8 +26,8 @@ func startWithHistory(t *testing.T, config Config) (*harness, *pipeListener) {
 
 // fillHistory records enough for several responses.
 func (h *harness) fillHistory() {
-	for range 20 {
-		opened := h.retry("OpenSession", `{"name": "job", "metadata": {"k": %q}}`, strings.Repeat("x", 4000))
+	for range 70 {
+		opened := h.retry("OpenSession", `{"name": "job", "metadata": {"k": %q}}`, strings.Repeat("x", 1000))
 		id := opened.ok().get("sessionId")
 		h.call("Acquire", acquireJSON, id, 1, "L").ok(granted)
 		h.call("CloseSession", `{"sessionId": %q}`, id).ok()
