@@ -42,7 +42,7 @@ func TestAcquireWaitsInOrder(t *testing.T) {
 }
 
 func TestLongWaitIsLogged(t *testing.T) {
-	// The clock of a bubble starts at midnight.
+	// The clock of a bubble starts at midnight UTC.
 	const waiting = `00:03.000 level=INFO msg="waiting for a lock" session=waiter lock=L position=1 ` +
 		`reason="held by \"second\" with token 2"`
 	const acquired = `01:00.000 level=INFO msg="acquired a lock" session=waiter lock=L token=3 waited=1m0s`
@@ -79,9 +79,13 @@ func TestLongWaitIsLogged(t *testing.T) {
 
 				synctest.Wait()
 				var got []string
-				record := regexp.MustCompile(`(\d\d:\d\d\.\d+)\S*( .* session=waiter .*)`)
+				record := regexp.MustCompile(`time=(\S+)( .* session=waiter .*)`)
 				for _, match := range record.FindAllStringSubmatch(log.String(), -1) {
-					got = append(got, match[1]+match[2])
+					at, err := time.Parse(time.RFC3339, match[1])
+					if err != nil {
+						t.Fatal(err)
+					}
+					got = append(got, at.UTC().Format("04:05.000")+match[2])
 				}
 				wantEqual(t, "log", strings.Join(got, "\n"), strings.Join(test.want, "\n"))
 			})

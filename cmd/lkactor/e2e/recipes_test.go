@@ -52,16 +52,17 @@ func newCrontab(sh *shell, server, text string) crontab {
 		env:     []string{"HOME=" + sh.dir, "SHELL=/bin/sh", "PATH=/usr/bin:/bin"},
 	}}
 
-	for line := range strings.Lines(strings.ReplaceAll(text, "/usr/local/bin", sh.dir)) {
+	for line := range strings.Lines(text) {
 		line = strings.TrimSpace(line)
 		switch {
 		case regexp.MustCompile(`^(#|$|LKACTOR_)`).MatchString(line):
 			continue
 		case regexp.MustCompile(`^\w+=`).MatchString(line):
-			c.env = append(c.env, line)
+			c.env = append(c.env, strings.ReplaceAll(line, "/usr/local/bin", sh.dir))
 		default:
 			const timeFields = 5
 			command := strings.SplitN(line, " ", timeFields+1)[timeFields]
+			command = strings.ReplaceAll(command, "/usr/local/bin", `"$HOME"`)
 			c.command, _, _ = strings.Cut(command, "%") // cron ends the command at a percent sign
 		}
 	}

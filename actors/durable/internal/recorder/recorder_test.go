@@ -324,7 +324,7 @@ func TestWriterSyncs(t *testing.T) {
 			return w.write([]byte("\n"), 1)
 		},
 	} {
-		w := &writer{Recorder: &Recorder{dir: tempDir(t)}, file: filetest.Unsyncable(t)}
+		w := &writer{Recorder: &Recorder{dir: t.TempDir()}, file: filetest.Unsyncable(t)}
 		w.config.diskSpace = func(string) (free, total int64) { return 1 << 40, 1 << 40 }
 		if err := do(w); err == nil || !strings.HasPrefix(err.Error(), "sync ") {
 			t.Errorf("%s: got %v, want a sync", name, err)
