@@ -253,7 +253,7 @@ func TestE3_KeepAlivesLeaveOnlyAMarkEachMinute(t *testing.T) {
 		m := start(t, tempDir(t), Config{History: true})
 		keepAlive := &pb.KeepAliveRequest{SessionId: m.openSession()}
 		countLines := func() int {
-			synctest.Wait()
+			time.Sleep(time.Second) // the recorder delays its writes
 			_, texts := historyTexts(t, m.dir)
 			return strings.Count(texts[0], "\n")
 		}

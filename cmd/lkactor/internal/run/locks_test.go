@@ -131,7 +131,7 @@ func TestWaitingJobKeepsItsFirstLockOnlyWithKeepOrder(t *testing.T) {
 		inBubble(t, func(t *testing.T, h *harness) {
 			h.hold("b", time.Minute)
 			time.AfterFunc(2*time.Second, func() { wantEqual(t, "holders", h.lock("a").HolderCount, holders) })
-			wantEqual(t, "first lease", h.mustAcquire("--lock a --lock b "+flag).leases()[0].Lock, "a")
+			wantEqual(t, "first lease", h.mustAcquire("--lock a --lock b " + flag).leases()[0].Lock, "a")
 		})
 	}
 }
