@@ -133,6 +133,7 @@ class Call:
         self.finished = Flag()
         self.result: Result | Exception | None = None
         self.queued: Message | None = None  # the latest response to a poll
+        self.queued_at = -math.inf  # when it arrived
         self.error = ""  # of the latest attempt that failed
         # Only the dispatcher uses the rest.
         self.attempt: _Attempt | None = None  # the one that it relies on
@@ -483,6 +484,7 @@ class Dispatcher:
             call.finish(FINAL_ERRORS[outcome.reason](_describe(call.method, attempt, outcome)))
         elif call.poll and outcome.get("status") == QUEUED:
             call.queued = outcome
+            call.queued_at = now()
             call.retries = 0
             if call.attempt is attempt:
                 call.not_before = attempt.sent + MIN_POLL_INTERVAL

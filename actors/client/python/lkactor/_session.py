@@ -84,6 +84,7 @@ class _Request:
     shared: bool
     session_id: str
     caller: Caller
+    min_hold: float
     seq: int = 0
     lease: Lease | None = None
     started: bool = False  # the application has received the lease
@@ -163,7 +164,7 @@ class _Job:
     ordered: bool  # it never yields
     requests: dict[str, _Request] = field(default_factory=dict)  # of the current attempt, by lock
     report: _WaitReport = field(default_factory=_WaitReport)
-    has_waited: bool = False  # it has found a lock busy
+    busy_at: float = -math.inf  # when it last found a lock busy
     yields: int = 0
 
     def leases(self, after: str = "") -> list[Lease]:
@@ -283,7 +284,7 @@ class Session:
                             lease._release = partial(_refuse_release, lock.name)
                         elif options.releasable:
                             lease._release = partial(self._release, wait, request, lease)
-                        lease.check()
+                        await self._await_margin(wait, job, lease)
                     job.report.granted(leases)  # before the last check, because a handler can block
                     with self._mutex:  # a close either sees this block or has stopped its leases
                         for lease in leases:
@@ -298,7 +299,9 @@ class Session:
                         continue
                     last = list(job.requests)[-1]
                     text = f"lock {last!r}: timed out before the work could start ({e})"
-                    raise errors.LockedError(text, last) from e
+                    expired = any(lease._lost_to(Cause.EXPIRED) for lease in job.leases())
+                    conflict = errors.LockedError(text, last)
+                    raise (self._blame(job, conflict) if expired else conflict) from e
                 for request in requests:
                     request.started = True
                     if not options.owned:
@@ -344,14 +347,14 @@ class Session:
             lock = missing[0]
             later = job.leases(after=lock.name)
             will_wait = bool(later) and now() < job.deadline
-            request = _Request(lock.name, lock.shared, self.id, job.caller)
+            request = _Request(lock.name, lock.shared, self.id, job.caller, lock.min_hold)
             job.requests[lock.name] = request
             try:
                 await self._acquire(wait, job, request, lock, will_wait)
             except errors.LockedError as refusal:
                 if not will_wait:
                     raise
-                job.has_waited = True
+                job.busy_at = now()
                 _starting.discard(request)
                 self._forget(request)  # a refusal leaves nothing to cancel
                 del job.requests[lock.name]
@@ -370,13 +373,25 @@ class Session:
                 request.done = True
             self._finish(requests)
         if not await self._wait(wait, lambda: set(requests).isdisjoint(self._requests), job.deadline):
-            raise on_timeout
+            raise self._blame(job, on_timeout)
         for request, lease in zip(requests, leases):
             # Only an operator wants the job stopped. A victim learns its fate from its next poll.
             if request.revoked and not await self._is_victim(wait, job):
                 lease._lose(REVOKED)
                 lease.check()
             del job.requests[request.lock]
+
+    async def _await_margin(self, wait: Waiter, job: _Job, lease: Lease) -> None:
+        """Wait until half the TTL is left. With less, the work might be stopped at once."""
+        respond_by = max(job.deadline, now() + self._connect_timeout)
+        while True:
+            changed = self._changed
+            lease.check()
+            if lease._deadline - now() >= self._ttl / 2:
+                return
+            if now() >= respond_by:
+                raise self._transport.unavailable("")
+            await wait(changed, min(respond_by, lease._deadline - lease._margin))
 
     async def _is_victim(self, wait: Waiter, job: _Job) -> bool:
         respond_by = max(job.deadline, now() + self._connect_timeout)
@@ -454,7 +469,7 @@ class Session:
         body = lock._message() | {"sessionId": self.id, "seq": request.seq, "lock": lock.name, "noWait": no_wait}
         if will_wait:
             body["willWait"] = True
-        elif job.has_waited:
+        elif job.busy_at > -math.inf:
             body["waited"] = duration(report.waited())
         expiries = _Expiries(self._ttl)
         while True:
@@ -481,7 +496,7 @@ class Session:
 
     async def _poll(self, wait: Waiter, job: _Job, request: _Request, body: Message, queued: Message) -> Result:
         """Wait until a queued request is decided."""
-        job.has_waited = True
+        job.busy_at = now()
         deadline = job.deadline
         report = job.report
         position = queued.get("position")
@@ -493,6 +508,7 @@ class Session:
                     if result.response["status"] != QUEUED:
                         return result
                     queued = result.response
+                    job.busy_at = now()
                 report.waiting(request.lock, str(_locked_error(request.lock, queued)))
             until = min(deadline, report.due())
             if now() < yield_at:
@@ -504,15 +520,26 @@ class Session:
                 result = await self._call(wait, request.poll, until)
             except errors.UnavailableError:
                 queued = request.poll.queued or queued
+                job.busy_at = max(job.busy_at, request.poll.queued_at)
                 continue
             if result.response["status"] != QUEUED:
                 return result
             queued = result.response
-            if queued.get("position") == position:
+            job.busy_at = now()
+            # A minimum hold counts from the grant, so even a moving queue would use it up.
+            has_min_hold = any(held.lease and held.min_hold for held in job.requests.values())
+            if has_min_hold or queued.get("position") == position:
                 await self._yield(wait, job, job.leases(), _locked_error(request.lock, queued))
             position = queued.get("position")
             yield_at = job.yield_at()
-        raise _locked_error(request.lock, queued)
+        raise self._blame(job, _locked_error(request.lock, queued))
+
+    def _blame(self, job: _Job, conflict: errors.LockedError) -> errors.Error:
+        """Return the error for a timeout. After three unanswered polls, the lock may be free."""
+        max_silence = min(max(self._ttl, REPORT_WAIT_AFTER), 3 * MAX_POLL)
+        if job.deadline - job.busy_at > max_silence:
+            return self._transport.unavailable("")
+        return conflict
 
     def _accept(self, request: _Request, lock: Lock, result: Result) -> Lease | None:
         """Apply a final status. Return None if it is a grant that is too old to use (step 4)."""
@@ -691,6 +718,8 @@ class Session:
                 if decided and request.poll:
                     self._transport.fetch(request.poll)
                 continue
+            if not request.started:
+                self._notify()  # for _await_margin
             if status == "ACQUIRE_STATUS_DEADLOCK" and request.seq < last:
                 error = errors.DeadlockError("deadlock: this session is the victim")
                 lease._stop(Loss(Cause.DEADLOCK, str(error), error))

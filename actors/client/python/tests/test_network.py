@@ -245,12 +245,39 @@ def test_error_mentions_a_problem_of_a_name_once(sim):
 # Distance
 
 
-@pytest.mark.parametrize("slow, latency", [("a", 0.7), ("a", 1.5), ("Acquire", 1.5)])
+@pytest.mark.parametrize("slow, latency", [("a", 0.5), ("a", 0.7), ("a", 1.5), ("Acquire", 1.5)])
 def test_job_fails_if_the_latency_makes_its_ttl_unusable(sim, slow, latency):
     sim.always[slow] = Late(latency)
     with pytest.raises(lkactor.UnavailableError, match=f"takes {latency} s .* TTL of 1 s .*; raise ttl"):
         with sim.client(ttl=1).lock_all(["a", "b"]):
             pytest.fail("the work has started")
+    sim.run(60)
+
+
+def test_block_waits_for_a_keepalive_if_less_than_half_the_ttl_is_left(sim):
+    lease = {"lock": "a", "token": "1", "remaining": "7s"}
+    sim.script["Acquire"] = [{"status": "ACQUIRE_STATUS_GRANTED", "lease": lease}]
+    sim.leases["1"]["a"] = lease | {"remaining": "15s"}
+    with sim.client().lock("a"):
+        assert sim.times("KeepAlive") == about([sim.time])
+
+
+def test_free_lock_that_expires_before_the_block_is_no_conflict(sim):
+    sim.always["a"] = Late(0.5)
+    with pytest.raises(lkactor.UnavailableError), sim.client(ttl=1).lock("a", timeout=0):
+        pytest.fail("the work has started")
+    sim.run(60)
+
+
+@pytest.mark.parametrize(
+    "ttl, silence, error",
+    [(15, 8, lkactor.LockedError), (15, 21, lkactor.UnavailableError), (600, 81, lkactor.UnavailableError)],
+)
+def test_wait_that_ends_in_an_outage_is_no_conflict(sim, ttl, silence, error):
+    sim.busy.add("a")
+    sim.after(100 - silence, lambda: sim.always.update(a=Late(NEVER)))
+    with pytest.raises(error), sim.client(ttl=ttl).lock("a", timeout=100):
+        pytest.fail("the work has started")
     sim.run(60)
 
 

@@ -80,15 +80,17 @@ def test_lock_with_once_is_first_unless_the_order_is_kept(sim, options, order):
     assert sim.bodies("MarkDone") == [{"lock": "b", "once": "v", "token": leases["b"].token}]
 
 
-def test_job_keeps_its_locks_while_its_queue_moves(sim):
+@pytest.mark.parametrize("held, awaited, yields_at", [(0, 0, 6), (0, 60, 6), (60, 0, 1)])
+def test_job_keeps_its_locks_while_its_queue_moves_unless_one_has_a_min_hold(sim, held, awaited, yields_at):
     def move():
         sim.always["Acquire"] = status("QUEUED", position=100 - int(sim.time))
 
     busy(sim, "b", 0, 20)
     for second in range(5):
         sim.after(second + 0.5, move)
-    pytest.raises(lkactor.LockedError, enter, sim.client().lock_all(["a", "b"], timeout=10))
-    assert sim.times("Release") == about([6])
+    locks = [Lock("a", min_hold=held), Lock("b", min_hold=awaited)]
+    pytest.raises(lkactor.LockedError, enter, sim.client().lock_all(locks, timeout=10))
+    assert sim.times("Release") == about([yields_at])
 
 
 def test_job_with_two_always_busy_locks_does_not_starve(sim):
@@ -108,6 +110,13 @@ def test_wait_that_ends_during_a_yield_is_a_conflict(sim):
     sim.always["Release"] = Late(NEVER)
     error = pytest.raises(lkactor.LockedError, enter, sim.client().lock_all(["a", "b"], timeout=2))
     assert error.value.lock == "b"
+    sim.run(60)
+
+
+def test_yield_without_a_response_for_the_ttl_is_an_outage(sim):
+    sim.busy.add("b")
+    sim.always["Release"] = Late(NEVER)
+    pytest.raises(lkactor.UnavailableError, enter, sim.client().lock_all(["a", "b"], timeout=20))
     sim.run(60)
 
 
