@@ -25,6 +25,7 @@ from ._wire import Message, duration
 from .errors import Error
 
 _File = str | os.PathLike[str] | None
+_LockOfCall = str | Lock | Callable[..., str | Lock]
 
 # The blocks of Client.acquire. A block that is garbage would release its lock under the work.
 _unreleased: dict[Lease, Block[Lease]] = {}
@@ -40,7 +41,7 @@ class Client:
 
     Args:
         server: Comma-separated host:port list (LKACTOR_SERVER, default 127.0.0.1:7411).
-        name: The label of this client's sessions (default: the name of the script).
+        name: The label of its sessions (default: the name of the decorated function or the script).
         ttl: How many seconds a session outlives its last keepalive, from 0.1 to 86,400 (N1).
         metadata: Session metadata, in addition to host and pid.
         connect_timeout: How many seconds to try to reach the service before UnavailableError.
@@ -76,7 +77,8 @@ class Client:
                 "will be lost; set uWSGI's option enable-threads"
             )
             warnings.warn(text, RuntimeWarning, stacklevel=2)
-        self._name = name or os.path.basename(sys.argv[0]) or "python"
+        self._name = name
+        self._script = os.path.basename(sys.argv[0]) or "python"
         self._ttl = ttl
         self._metadata = dict(metadata or {})
         self._connect_timeout = connect_timeout
@@ -88,6 +90,10 @@ class Client:
             api_key_file=_path(api_key_file, "LKACTOR_API_KEY_FILE"),
             ttl=ttl,
         )
+
+    def __getstate__(self) -> dict[str, Any]:
+        # During a test, a copy must use the test's server even in a process that is older.
+        return self.__dict__ | {"_own_transport": self._transport}
 
     def lock(
         self,
@@ -140,9 +146,9 @@ class Client:
     @overload
     def with_lock(
         self,
-        lock: str | Lock,
+        lock: _LockOfCall,
         /,
-        *others: str | Lock,
+        *others: _LockOfCall,
         timeout: float | None = None,
         keep_order: bool = False,
         latest: int | Callable[..., int] | None = None,
@@ -151,9 +157,9 @@ class Client:
     @overload
     def with_lock(
         self,
-        lock: str | Lock,
+        lock: _LockOfCall,
         /,
-        *others: str | Lock,
+        *others: _LockOfCall,
         timeout: float | None = None,
         keep_order: bool = False,
         latest: int | Callable[..., int] | None = None,
@@ -162,9 +168,9 @@ class Client:
 
     def with_lock(
         self,
-        lock: str | Lock,
+        lock: _LockOfCall,
         /,
-        *others: str | Lock,
+        *others: _LockOfCall,
         timeout: float | None = None,
         keep_order: bool = False,
         latest: int | Callable[..., int] | None = None,
@@ -172,34 +178,45 @@ class Client:
     ) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
         """Return a decorator that runs each call of a plain or async function as in lock_all.
 
-        The function gets its leases from current_lease. Generators raise TypeError.
+        Put it directly above the def. A framework's task raises TypeError, and so does a generator.
+        The function gets its leases from current_lease.
 
-        latest and once apply to the first argument. once is a function that receives the arguments
-        of each call and returns its value. latest is such a function, or a fixed version.
+        Each lock is a name, a Lock, or a function that receives the arguments of each call and
+        returns one of those. once is such a function that returns a value. latest is one that
+        returns a version, or a fixed version. Both apply to the first lock.
 
         If a job has succeeded for the value, the call is skipped, logs a warning and returns None.
         All other errors, including ReplacedError, are those of lock_all.
         """
-        first = lock if isinstance(lock, Lock) else Lock(lock)
-        for item in in_name_order([first, *others]):
-            if item.latest or item.once:
-                raise ValueError(f"{item!r}: name this lock first, and pass latest and once to with_lock itself")
         if once is not None and not callable(once):
             raise TypeError(
                 f"once={once!r} would be the same for every call; "
                 "pass a function of the call's arguments, such as once=lambda day: day"
             )
-        if first.shared and (latest or once):
-            raise ValueError(f"latest and once apply to the first lock, {first!r}; name an exclusive lock first")
 
-        def options(first: Lock) -> Options:
-            return Options(in_name_order([first, *others]), timeout, keep_order)
+        def first_lock(items: list[str | Lock]) -> Lock:
+            for item in in_name_order(items):
+                if item.latest or item.once:
+                    raise ValueError(f"{item!r}: name this lock first, and pass latest and once to with_lock itself")
+            first = items[0] if isinstance(items[0], Lock) else Lock(items[0])
+            if first.shared and (latest or once):
+                raise ValueError(f"latest and once apply to the first lock, {first!r}; name an exclusive lock first")
+            return first
 
-        def new_block(*args: Any, **kwargs: Any) -> Block[dict[str, Lease]]:
-            return Block(partial(self._hold, options=options(lock_for_call(first, latest, once, args, kwargs))))
+        def options(first: Lock, items: list[str | Lock]) -> Options:
+            # Two functions may name the same lock, which must then get latest and once too.
+            locks = [first if item.name == first.name else item for item in in_name_order(items)]
+            return Options(locks, timeout, keep_order)
+
+        def new_block(name: str, /, *args: Any, **kwargs: Any) -> Block[dict[str, Lease]]:
+            items = [item(*args, **kwargs) if callable(item) else item for item in (lock, *others)]
+            first = lock_for_call(first_lock(items), latest, once, args, kwargs)
+            return Block(partial(self._hold, options=options(first, items), name=name))
 
         # Check the options now, with placeholders for what each call will compute.
-        options(replace(first, latest=1 if callable(latest) else latest, once="..." if once else None))
+        items = ["..." if callable(item) else item for item in (lock, *others)]
+        first = replace(first_lock(items), latest=1 if callable(latest) else latest, once="..." if once else None)
+        options(first, items)
         return partial(decorate, new_block=new_block)
 
     def acquire(
@@ -267,9 +284,9 @@ class Client:
         return run(self._transport.call(wait_blocking, Call(method, body), deadline)).response
 
     @scope
-    async def _hold(self, wait: Waiter, options: Options) -> AsyncIterator[dict[str, Lease]]:
+    async def _hold(self, wait: Waiter, options: Options, name: str = "") -> AsyncIterator[dict[str, Lease]]:
         owner = current_caller(wait) if options.owned else NOBODY
-        async with self._open(wait, owner) as session, session._hold(wait, options, close=True) as leases:
+        async with self._open(wait, owner, name) as session, session._hold(wait, options, close=True) as leases:
             yield leases
 
     @scope
@@ -283,9 +300,9 @@ class Client:
                 raise Error(f"session {session.id} is left to expire, because a block is still using its locks")
 
     @scope
-    async def _open(self, wait: Waiter, owner: Caller) -> AsyncIterator[Session]:
+    async def _open(self, wait: Waiter, owner: Caller, name: str = "") -> AsyncIterator[Session]:
         metadata = {"host": socket.gethostname(), "pid": str(os.getpid())} | self._metadata
-        body = {"name": self._name, "ttl": duration(self._ttl), "metadata": metadata}
+        body = {"name": self._name or name or self._script, "ttl": duration(self._ttl), "metadata": metadata}
         session = Session(self._transport, self._ttl, self._connect_timeout, owner)
         try:
             await session._open(wait, body)

@@ -6,7 +6,7 @@ from collections.abc import Callable, Coroutine, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import replace
-from functools import wraps
+from functools import partial, wraps
 from typing import Any, ParamSpec, Protocol, TypeVar, overload
 
 from ._block import Block
@@ -71,13 +71,22 @@ def lock_for_call(
 
 
 def decorate(function: Callable[..., Any], new_block: Callable[..., Block[dict[str, Lease]]]) -> Callable[..., Any]:
-    """Run each call of function in the block that new_block returns for the same arguments."""
+    """Run each call in the block that new_block returns for its name and arguments."""
+    # Frameworks turn a function into an object, and their workers call the function inside it.
+    # Ordinary decorators return a routine, which includes any object that can serve as a method.
+    if not inspect.isroutine(function) and not isinstance(function, (partial, type)):
+        raise TypeError(
+            f"with_lock needs a function, not an object of type {type(function).__name__}, because a worker could "
+            "run a task object without the lock; put with_lock and its arguments directly above the def:\n\n"
+            "    @task\n    @client.with_lock(...)\n    def job(): ..."
+        )
+    name = getattr(function, "__name__", "")
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
         raise _runs_later(function)
 
     @wraps(function)
     def call(*args: Any, **kwargs: Any) -> Any:
-        block = new_block(*args, **kwargs)
+        block = new_block(name, *args, **kwargs)
         leases = None
         try:
             with block as leases, _exposing(leases):
@@ -90,7 +99,7 @@ def decorate(function: Callable[..., Any], new_block: Callable[..., Block[dict[s
 
     @wraps(function)
     async def call_async(*args: Any, **kwargs: Any) -> Any:
-        block = new_block(*args, **kwargs)
+        block = new_block(name, *args, **kwargs)
         leases = None
         try:
             async with block as leases:

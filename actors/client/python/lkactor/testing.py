@@ -9,11 +9,13 @@ The program lkactor must be on PATH. Only this module needs pytest.
 """
 
 import json
+import multiprocessing
 import os
 import re
 import shutil
 import subprocess
 from collections.abc import Iterator
+from typing import Any
 
 import pytest
 
@@ -60,19 +62,41 @@ class Server:
                 lease._stop(REVOKED_BY_FORCE)
 
 
+class _Redirect:
+    """Points all clients at a server, in the process that creates or unpickles it.
+
+    The environment is not enough: a client may have an address of its own, and a fork server keeps
+    the variables of an earlier test.
+    """
+
+    def __init__(self, address: str, monkeypatch: pytest.MonkeyPatch) -> None:
+        self._address = address
+        _unset_variables(monkeypatch)
+        monkeypatch.setenv("LKACTOR_SERVER", address)
+        monkeypatch.setattr(Client, "_test_transport", Client()._own_transport)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _Redirect, (self._address, pytest.MonkeyPatch())
+
+
+def _unset_variables(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in list(os.environ):
+        if name.startswith("LKACTOR_"):
+            monkeypatch.delenv(name)
+
+
 @pytest.fixture
 def lkactor_server(monkeypatch: pytest.MonkeyPatch) -> Iterator[Server]:
     """Run "lkactor serve --memory" during one test.
 
     Every Client of this process uses that server, even one that was created earlier or with another
-    address. Child processes find it in LKACTOR_SERVER. All other LKACTOR_ variables are unset.
+    address. So do those of the processes that multiprocessing starts during the test. Other child
+    processes find it in LKACTOR_SERVER. All other LKACTOR_ variables are unset.
     """
     program = shutil.which("lkactor")
     if program is None:
         pytest.fail("the fixture lkactor_server needs the program lkactor on PATH", pytrace=False)
-    for name in list(os.environ):
-        if name.startswith("LKACTOR_"):
-            monkeypatch.delenv(name)
+    _unset_variables(monkeypatch)
 
     command = [program, "serve", "--memory", "--listen", "127.0.0.1:0", "--log-level", "error"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, encoding="utf-8") as process:
@@ -81,8 +105,9 @@ def lkactor_server(monkeypatch: pytest.MonkeyPatch) -> Iterator[Server]:
             address = re.search(r"127\.0\.0\.1:\d+", process.stdout.readline())
             if address is None:
                 pytest.fail(f"{program} serve did not start; see its standard error", pytrace=False)
-            monkeypatch.setenv("LKACTOR_SERVER", address[0])
-            monkeypatch.setattr(Client, "_test_transport", Client()._own_transport)
+            # multiprocessing passes this dictionary to each new process. It has no public hook.
+            inherited = multiprocessing.current_process()._config  # type: ignore[attr-defined]
+            monkeypatch.setitem(inherited, "lkactor", _Redirect(address[0], monkeypatch))
             yield Server(program, address[0])
         finally:
             process.kill()

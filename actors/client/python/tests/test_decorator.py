@@ -4,12 +4,13 @@ import asyncio
 import contextlib
 import functools
 import inspect
+import multiprocessing
 import os
 import subprocess
 import sys
 
 import pytest
-from harness import EXAMPLES, ROOT, Job
+from harness import EXAMPLES, ROOT, Job, token
 
 import lkactor
 from lkactor import Lock
@@ -101,6 +102,52 @@ def test_latest_is_computed_for_each_call_and_applies_to_the_first_lock(lkactor_
     assert client.read("a", "lkactor.latest") is None
 
 
+def test_locks_are_named_from_the_arguments(lkactor_server):
+    @client.with_lock(lambda name, to: name, lambda name, to: Lock(to), once=lambda name, to: "v")
+    def move(name, to):
+        return [lock for lock in "abc" if client.get_lock(lock).locked]
+
+    assert [move("b", "a"), move(name="c", to="c"), move("b", "c")] == [["a", "b"], ["c"], None]
+
+
+def test_session_is_named_after_the_function_unless_the_client_has_a_name(lkactor_server):
+    def export():
+        return client.get_lock("a").holders[0].name
+
+    assert client.with_lock("a")(export)() == "export"
+    assert lkactor.Client(name="etl").with_lock("a")(export)() == "etl"
+
+
+def test_task_objects_are_refused_but_ordinary_decorators_stack(lkactor_server):
+    class Task:
+        def __call__(self):
+            pass
+
+    def job():
+        return client.get_lock("a").locked
+
+    pytest.raises(TypeError, client.with_lock("a"), functools.wraps(job)(Task())).match("@task\n +@client.with_lock")
+    for decorator in functools.cache, functools.partial, staticmethod, client.with_lock("b"):
+        assert client.with_lock("a")(decorator(job))()
+
+
+def job_of_a_pool():
+    return token(client, "a"), os.environ["LKACTOR_SERVER"]
+
+
+# The second test with forkserver finds the fork server of the first.
+@pytest.mark.parametrize("method", ["fork", "spawn", "forkserver", "forkserver"])
+def test_fixture_applies_to_a_process_pool(lkactor_server, method):
+    with multiprocessing.get_context(method).Pool(1) as pool:
+        assert pool.apply(job_of_a_pool) == (1, lkactor_server.address)
+
+
+def test_fixture_applies_to_a_client_that_is_passed_to_an_older_pool(request):
+    with multiprocessing.get_context("spawn").Pool(1) as pool:
+        request.getfixturevalue("lkactor_server")
+        assert [pool.apply(token, [client, "a"]), token(client, "a")] == [1, 2]
+
+
 def test_mistakes_are_refused(lkactor_server):
     def generator():
         yield
@@ -118,7 +165,10 @@ def test_mistakes_are_refused(lkactor_server):
     for version in True, False, 0:
         pytest.raises(ValueError, client.with_lock, "a", latest=version).match("such as latest=42")
     pytest.raises(ValueError, client.with_lock, "a", latest=int, timeout=0).match("timeout=0")
-    pytest.raises(TypeError, client.with_lock, generator).match("name of a lock")
+    pytest.raises(TypeError, client.with_lock, 7).match("name of a lock")
+    pytest.raises(TypeError, client.with_lock(generator), "argument").match("with_lock and its arguments")
+    pytest.raises(TypeError, client.with_lock(lambda: None)(int)).match("name of a lock")
+    pytest.raises(ValueError, client.with_lock(lambda: Lock("a", once="v"))(int)).match("to with_lock itself")
     decorate = client.with_lock("a", once=lambda: "v")
     for function in generator, async_generator:
         pytest.raises(TypeError, decorate, function).match("after its locks are released")

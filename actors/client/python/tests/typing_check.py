@@ -7,7 +7,7 @@ import lkactor
 client = lkactor.Client()
 
 
-@client.with_lock("a")
+@client.with_lock("a", lambda day: f"days/{day}")
 def plain(day: str) -> int:
     return 1
 
