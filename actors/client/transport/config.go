@@ -77,11 +77,16 @@ func (cfg Config) reloaded() (Config, error) {
 	if fresh.RootCAs == nil && cfg.TLS.RootCAs != nil {
 		return Config{}, errors.New("a reload must not replace RootCAs with the system's roots")
 	}
-	if len(fresh.Certificates) == 0 && len(cfg.TLS.Certificates) > 0 {
+	if !hasCertificate(fresh) && hasCertificate(cfg.TLS) {
 		return Config{}, errors.New("a reload must not remove the client certificate")
 	}
 	cfg.TLS = cfg.TLS.Clone()
 	cfg.TLS.RootCAs = fresh.RootCAs
 	cfg.TLS.Certificates = slices.Clone(fresh.Certificates)
 	return cfg, cfg.validate()
+}
+
+// hasCertificate reports whether c has a client certificate. A failed load returns an empty one.
+func hasCertificate(c *tls.Config) bool {
+	return slices.ContainsFunc(c.Certificates, func(cert tls.Certificate) bool { return len(cert.Certificate) > 0 })
 }

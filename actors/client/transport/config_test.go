@@ -21,6 +21,7 @@ func TestReloadCannotWeakenAConnection(t *testing.T) {
 		"no API key":      {func(c *Config) error { c.APIKey = ""; return nil }, "API key"},
 		"no CAs":          {func(c *Config) error { c.TLS.RootCAs = nil; return nil }, "RootCAs"},
 		"no certificate":  {func(c *Config) error { c.TLS.Certificates = nil; return nil }, "certificate"},
+		"empty chain":     {func(c *Config) error { c.TLS.Certificates[0].Certificate = nil; return nil }, "certificate"},
 		"no verification": {func(c *Config) error { c.TLS.InsecureSkipVerify = true; return nil }, ""},
 		"no pinning":      {func(c *Config) error { c.TLS.VerifyConnection = nil; return nil }, ""},
 		"older version":   {func(c *Config) error { c.TLS.MinVersion = 0; return nil }, ""},
@@ -31,7 +32,7 @@ func TestReloadCannotWeakenAConnection(t *testing.T) {
 			cfg := Config{Endpoints: []string{"127.0.0.1:1"}, APIKey: "key", Logger: slog.New(slog.NewTextHandler(&log, nil))}
 			cfg.TLS = &tls.Config{
 				RootCAs:          x509.NewCertPool(),
-				Certificates:     make([]tls.Certificate, 1),
+				Certificates:     []tls.Certificate{{Certificate: [][]byte{{1}}}},
 				MinVersion:       tls.VersionTLS13,
 				VerifyConnection: func(tls.ConnectionState) error { return nil },
 			}
@@ -47,7 +48,7 @@ func TestReloadCannotWeakenAConnection(t *testing.T) {
 				}
 				got := c.http.TLSClientConfig
 				verifies := got.RootCAs != nil && !got.InsecureSkipVerify && got.VerifyConnection != nil && got.ServerName == ""
-				if !verifies || len(got.Certificates) != 1 || got.MinVersion != tls.VersionTLS13 {
+				if !verifies || !hasCertificate(got) || got.MinVersion != tls.VersionTLS13 {
 					t.Fatalf("got %+v", got)
 				}
 			}

@@ -81,7 +81,10 @@ func newNetwork(ctx context.Context, cfg Config, resolver *resolve.Dialer) *netw
 		failures:  make(map[string]error),
 	}
 	n.cfg.Endpoints = slices.Clone(cfg.Endpoints)
-	n.cfg.TLS = cfg.TLS.Clone() // Reload may modify the original
+	if cfg.TLS != nil { // Reload may modify the original
+		n.cfg.TLS = cfg.TLS.Clone()
+		n.cfg.TLS.Certificates = slices.Clone(cfg.TLS.Certificates)
+	}
 	for _, endpoint := range cfg.Endpoints {
 		if cfg.proxy(endpoint) == nil { // a proxy does the lookup for the client
 			resolver.Prefetch(endpoint)

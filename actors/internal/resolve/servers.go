@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Servers returns for how many servers a "host:port" address is known to stand, which is at least
+// Servers returns the number of known servers behind a "host:port" address, which is at least
 // 1. It starts no lookup. A server can have an IPv4 and an IPv6 address, so the larger family
 // counts.
 func (d *Dialer) Servers(address string) int {
