@@ -21,7 +21,7 @@ const (
 )
 
 // Replay runs a plain operation log against a fresh lock service (rule O). The service runs on
-// actors in system, or inline on the calling goroutine if system is nil. The results are the same.
+// actors in system, or without actors if system is nil. The results are the same.
 //
 // Like an io.Reader, read fills a slice with operations and returns io.EOF at the end;
 // oplog.Decoder.Read is such a function. Replay passes their results to write, in order and on
@@ -64,7 +64,7 @@ func Replay(ctx context.Context, system *actor.ActorSystem,
 	return cmp.Or(stages.Wait(), readErr)
 }
 
-// A pipeline decodes and encodes beside the engine, which has the most work:
+// A pipeline decodes and encodes concurrently with the engine, which has the most work:
 //
 //	readAll ─▶ toRun ─▶ runAll ─▶ toWrite ─▶ writeAll ─▶ written ─▶ readAll
 type pipeline struct {
@@ -168,6 +168,7 @@ func (p *pipeline) writeAll(write func([]lease.Result) error) error {
 			close(p.writeFailed)
 			return err
 		}
+		clear(ready.results[ready.start:ready.end]) // they can be large
 		if ready.end == ready.n {
 			p.written <- ready.batch
 		}

@@ -35,8 +35,8 @@ func (l *lookahead) isLines() bool {
 		return false
 	}
 	start := len(l.seen) - 1
-	// A log on a single line can be huge, and no operation begins with another array.
-	if !l.skipTo(isText) || l.last() == '[' || bytes.IndexByte(l.seen[start:], '\n') >= 0 {
+	// A log on a single line can be huge, and no operation is empty or begins with another array.
+	if !l.skipTo(isText) || l.last() == '[' || l.last() == ']' || bytes.IndexByte(l.seen[start:], '\n') >= 0 {
 		return false
 	}
 	if !l.skipTo(func(c byte) bool { return c == '\n' }) {

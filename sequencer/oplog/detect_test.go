@@ -18,7 +18,7 @@ func TestDetect(t *testing.T) {
 	}{
 		{op + "\n[", Lines, true},
 		{"\n " + op + "\r\n\n" + op, Lines, true},
-		{"[]\n" + op, Lines, true},
+		{"[]\n" + op, Array, true},
 		{op + "\n \n", Array, false}, // a valid array of three invalid operations
 		{op, Array, false},
 		{"", Array, false},
