@@ -79,11 +79,12 @@ type Result struct {
 //
 //   - [ErrLocked] if a lock was busy, and [NoWait], [MaxQueue] or a deadline ended the wait;
 //   - [context.DeadlineExceeded] if job.Wait or the deadline of ctx passed, or if the service keeps
-//     taking over half of job.TTL to respond;
+//     taking over half of job.TTL, or of an [ExpireAfter], to respond;
 //   - [context.Canceled] if ctx was canceled;
-//   - [ErrReplaced] if a higher version of [Latest] is waiting or has run;
+//   - [ErrReplaced] if a higher version of [Latest] is waiting or has had the lock;
 //   - [ErrRevoked] if an operator stopped the job;
-//   - [ErrAlreadyHeld] if ctx is that of another job's work, and that job holds the lock.
+//   - [ErrAlreadyHeld] if ctx is that of another job's work, and that job holds the lock;
+//   - [ErrInvalidArgument], [ErrClosed] or a rejection by the service, as for any call.
 //
 // Each call has its own session, so the service cannot detect a deadlock between nested calls. Name
 // all locks in one job instead, or use [Group.Acquire].

@@ -118,7 +118,8 @@ func MinHold(d time.Duration) Option {
 // Latest states the version of the work, a positive number such as a build number, so that older
 // work never follows newer work. The acquire fails with [ErrReplaced] if a higher version has been
 // granted the lock, or is waiting for it now or later. A higher version takes the queue position of
-// those that it replaces. They do not come back if it fails.
+// those that it replaces. They do not come back if it fails. A job that [Once] skips records no
+// version.
 //
 // Equal versions queue as usual, so a job can be run again. A holder is never interrupted, and a
 // waiter without Latest neither replaces a job nor is replaced. The lock remembers the last version
