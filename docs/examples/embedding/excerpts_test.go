@@ -58,7 +58,7 @@ func TestSchedulerLimitsJobsAndConnections(t *testing.T) {
 	locktest.Run(t, func(t *testing.T, env *locktest.Env) {
 		var working atomic.Int32
 		var tasks []job.Task
-		for i := range 30 {
+		for i := range 2 * maxRunning {
 			task := export{name: "job", inputs: []string{"tables/in"}, output: fmt.Sprint("tables/", i)}.task()
 			task.Func = func(ctx context.Context, _ *client.Group) error {
 				working.Add(1)
@@ -81,12 +81,13 @@ func TestSchedulerLimitsJobsAndConnections(t *testing.T) {
 	})
 }
 
-// The guide says how the name of a pool decides what a waiting job holds.
-func TestWaiterHoldsAPoolThatSortsFirst(t *testing.T) {
+// The guide says how the name of a pool decides what a job with KeepOrder holds while it waits.
+func TestOrderedWaiterHoldsAPoolThatSortsFirst(t *testing.T) {
 	for pool, wantHolders := range map[string]uint32{"db/pool": 1, "warehouse/pool": 0} {
 		locktest.Run(t, func(t *testing.T, env *locktest.Env) {
 			locks := []client.Claim{client.Lock("tables/a"), client.Lock(pool, client.Limit(3))}
 			task := job.Task{Name: "job", Locks: locks, Func: func(context.Context, *client.Group) error { return nil }}
+			task.KeepOrder = true
 			results := make(chan []*job.Done)
 			err := env.Client.WithLock(t.Context(), "tables/a", func(ctx context.Context, _ *client.Lease) error {
 				go func() { results <- runAll(t.Context(), env.System, env.Client, []job.Task{task}) }()
@@ -132,7 +133,7 @@ func TestJobsThatDeadlockFinish(t *testing.T) {
 
 func TestAdmissionHoldsAcrossSchedulers(t *testing.T) {
 	locktest.Run(t, func(t *testing.T, env *locktest.Env) {
-		const schedulers = 3
+		const schedulers, jobs = 3, 8
 		work := func(context.Context, *client.Group) error {
 			time.Sleep(time.Hour)
 			return nil
@@ -140,14 +141,14 @@ func TestAdmissionHoldsAcrossSchedulers(t *testing.T) {
 		var wg sync.WaitGroup
 		for s := range schedulers {
 			var tasks []job.Task
-			for i := range maxRunning {
+			for i := range jobs {
 				tasks = append(tasks, discoveringTask("job", []string{fmt.Sprint("tables/", s, "-", i)}, work))
 			}
 			wg.Go(func() { wantSuccesses(t, runAll(watched(t), env.System, env.Client, tasks), len(tasks)) })
 		}
 		time.Sleep(time.Minute)
-		if open, holding := countSessions(t, env.Client); open != schedulers*maxRunning || holding != 8 {
-			t.Errorf("%d of %d jobs hold locks, want 8 of %d", holding, open, schedulers*maxRunning)
+		if open, holding := countSessions(t, env.Client); open != schedulers*jobs || holding != 8 {
+			t.Errorf("%d of %d jobs hold locks, want 8 of %d", holding, open, schedulers*jobs)
 		}
 		wg.Wait()
 	})
