@@ -158,6 +158,7 @@ func TestWorkThatStopsInTimeIsNotReported(t *testing.T) {
 		pool := actorTask(router.NewRoundRobinPool(2, actor.WithFunc(routee)))
 		pid = system.Root.Spawn(actor.PropsFromProducer(job.Run(h.Client, pool)))
 		time.Sleep(time.Minute)
+		synctest.Wait() // unlike a sleep, this orders the send after the spawn
 		system.Root.Send(childOf(pid), "stop")
 		time.Sleep(time.Minute)
 		system.Root.Stop(pid)
