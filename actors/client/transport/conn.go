@@ -95,6 +95,9 @@ func newConn(ctx context.Context, cfg Config, e endpoint, resolver *resolve.Dial
 		// A dial outlives its request, so that a later one can use the connection.
 		ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 		defer cancel()
+		if cfg.proxy(e.address) != nil {
+			return resolver.Dial(ctx, address) // any of the proxy's addresses will do
+		}
 		return resolver.DialServer(ctx, address, e.server)
 	}
 	c.closed, c.markClosed = context.WithCancelCause(ctx)

@@ -103,6 +103,7 @@ func TestEachAddressOfANameIsAnEndpoint(t *testing.T) {
 		"leaderless": func(m *fakeMember) { m.on(anyRPC, noLeader) },
 		"rejecting":  func(m *fakeMember) { m.on(anyRPC, answerStatus(http.StatusUnauthorized)) },
 		"dark":       (*fakeMember).goDark,
+		"down":       func(m *fakeMember) { m.down.Store(true); m.dropConns() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, size := range []int{3, 5} {
@@ -167,6 +168,21 @@ func TestDialFailsOnlyIfNoAddressAcceptsTheClient(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+func TestMemberThatIsDownDoesNotCountAsItsRejectingNeighbor(t *testing.T) {
+	for range 20 {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFakeCluster(t, 3)
+			list := f.shareName(false)
+			list(0, 1, 2)
+			f.members[0].down.Store(true)
+			f.members[1].on(anyRPC, answerStatus(http.StatusUnauthorized))
+			f.members[2].on(anyRPC, noLeader)
+			time.AfterFunc(5*time.Second, func() { f.members[2].on(anyRPC, answerAfter(0)) })
+			f.dialName(t)
+		})
 	}
 }
 

@@ -233,8 +233,8 @@ func (d *Dialer) Dial(ctx context.Context, address string) (net.Conn, error) {
 	return d.dial(ctx, address, slices.Clone)
 }
 
-// dial tries the host's IP addresses in the order that arrange returns.
-func (d *Dialer) dial(ctx context.Context, address string, arrange func(ips []string) []string) (net.Conn, error) {
+// dial tries those of the host's IP addresses that choose returns, in that order.
+func (d *Dialer) dial(ctx context.Context, address string, choose func(ips []string) []string) (net.Conn, error) {
 	host, isName := hostName(address)
 	if !isName {
 		return d.dialIP(ctx, address)
@@ -258,9 +258,9 @@ func (d *Dialer) dial(ctx context.Context, address string, arrange func(ips []st
 		case <-attempt.Done():
 		}
 	}()
-	conn, err := d.dialAny(attempt, arrange(ips), port)
+	conn, err := d.dialAny(attempt, choose(ips), port)
 	if err != nil && hasMoved() && len(l.candidates()) > 0 {
-		conn, err = d.dialAny(ctx, arrange(l.candidates()), port)
+		conn, err = d.dialAny(ctx, choose(l.candidates()), port)
 	}
 	if problem := l.problem(); err != nil && problem != nil {
 		return nil, fmt.Errorf("%w; at the last known address: %w", problem, err)

@@ -7,9 +7,8 @@ import (
 	"strings"
 )
 
-// Servers returns the number of known servers behind a "host:port" address, which is at least
-// 1. It starts no lookup. A server can have an IPv4 and an IPv6 address, so the larger family
-// counts.
+// Servers returns the number of known servers behind a "host:port" address, but at least one. It
+// starts no lookup. A server can have an IPv4 and an IPv6 address, so the larger family counts.
 func (d *Dialer) Servers(address string) int {
 	host, _ := hostName(address)
 	d.mu.Lock()
@@ -22,22 +21,19 @@ func (d *Dialer) Servers(address string) int {
 	return max(1, len(preferred), len(other))
 }
 
-// DialServer is like Dial, but begins with server n, modulo their number. The numbering does not
+// DialServer is like Dial, but dials only server n, modulo their number. The numbering does not
 // depend on the order of the DNS answer. n must not be negative.
 func (d *Dialer) DialServer(ctx context.Context, address string, n int) (net.Conn, error) {
-	return d.dial(ctx, address, func(ips []string) (ordered []string) {
+	return d.dial(ctx, address, func(ips []string) (chosen []string) {
 		preferred, other := splitFamilies(ips)
-		servers := max(len(preferred), len(other))
-		for i := range servers {
-			server := (n + i) % servers
-			if server < len(preferred) {
-				ordered = append(ordered, preferred[server])
-			}
-			if server < len(other) {
-				ordered = append(ordered, other[server])
-			}
+		server := n % max(len(preferred), len(other))
+		if server < len(preferred) {
+			chosen = append(chosen, preferred[server])
 		}
-		return ordered
+		if server < len(other) {
+			chosen = append(chosen, other[server])
+		}
+		return chosen
 	})
 }
 

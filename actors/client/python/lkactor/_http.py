@@ -31,7 +31,8 @@ class Endpoint:
         self.host = Host(match[1].strip("[]"), int(match[2]))
         self.proxy = proxy_for(self.host)
         self.first_hop = self.proxy.host if self.proxy else self.host
-        self.server = 0  # which one to dial first, if the name has several
+        # Which one to dial, if the name has several. Any of a proxy's addresses will do.
+        self.server = None if self.proxy else 0
 
     def at(self, server: int) -> "Endpoint":
         """Return the endpoint for one server of this name. It stays valid if the servers move."""

@@ -70,10 +70,10 @@ class Host:
             families.setdefault(address[0], set()).add(address)
         return [list(filter(None, server)) for server in zip_longest(*map(sorted, families.values()))]
 
-    def dial_order(self, first: int) -> list[Any]:
-        """Return all addresses, beginning with those of server first, modulo their number."""
+    def addresses_of(self, server: int | None) -> list[Any]:
+        """Return the addresses of one server, modulo their number, or all if server is None."""
         servers = self.servers()
-        return [address for i in range(len(servers)) for address in servers[(first + i) % len(servers)]]
+        return servers[server % len(servers)] if servers and server is not None else self.addresses
 
     def prefetch(self) -> None:
         """Learn the addresses before they are needed, because the DNS may be down by then."""

@@ -28,7 +28,7 @@ class Stream(Protocol):
 class TCP:
     """A connection to a host."""
 
-    def __init__(self, host: Host, server: int) -> None:
+    def __init__(self, host: Host, server: int | None) -> None:
         self._host = host
         self._server = server
         self._socket: _socket.socket | None = None
@@ -62,13 +62,13 @@ class TCP:
         lookup = host.look_up()
         await self._wait_for_any([lookup.done], lookup.started + host.patience())
         moved = Flag() if lookup.done.is_set() else lookup.moved
-        addresses = host.dial_order(self._server)
+        addresses = host.addresses_of(self._server)
         if not addresses:
             raise OSError(lookup.problem())
         try:
             await self._connect_any(addresses, moved)
         except OSError as e:
-            addresses = host.dial_order(self._server)
+            addresses = host.addresses_of(self._server)
             if not addresses:
                 raise OSError(lookup.problem()) from e
             if moved.is_set():

@@ -220,6 +220,12 @@ def test_client_follows_a_name_that_gains_and_loses_addresses(sim):
         sim.run(30)
 
 
+def test_client_passes_over_addresses_that_refuse(sim):
+    share_name(sim)
+    sim.down = set("ab")
+    sim.client(connect_timeout=1).read("a", "k")
+
+
 def test_clients_spread_over_the_addresses_of_a_name(sim):
     share_name(sim)
     for step in range(19):
@@ -232,7 +238,9 @@ def test_servers_of_a_name_are_sorted_and_have_an_address_of_each_version():
     host = simulated._resolve.Host("locks", 1)
     host.addresses = [address_info(ip) for ip in ("fd::1", NEW_IP, IP, NEW_IP)]
     assert len(host.servers()) == 2
-    assert [address[4][0] for address in host.dial_order(3)] == [NEW_IP, "fd::1", IP]
+    assert [address[4][0] for address in host.addresses_of(2)] == ["fd::1", IP]
+    assert [address[4][0] for address in host.addresses_of(3)] == [NEW_IP]
+    assert host.addresses_of(None) == host.addresses
 
 
 def test_error_mentions_a_problem_of_a_name_once(sim):
