@@ -44,16 +44,18 @@ func keepsOrder(job *Job) bool {
 	return job.KeepOrder || slices.ContainsFunc(job.Locks, func(c Claim) bool { return c.mayRefuse() || c.hasLatest })
 }
 
-// gather adds a lease for each claim to the empty group g.
+// gather adds a lease for each claim to the empty group g. If it fails, the caller must abandon g.
 func (ga *gatherer) gather(ctx context.Context, g *Group) error {
 	held := make([]*Lease, len(ga.claims))
 	isHeld := func(l *Lease) bool { return l != nil }
+	var renewals errgroup.Group
+	gathered := make(chan struct{})
 	for i := ga.first(); i >= 0; i = slices.Index(held, nil) {
 		a := &acquisition{Claim: ga.claims[i], wait: ga.wait, try: slices.ContainsFunc(held[i:], isHeld)}
 		mayYield := !ga.ordered && ga.yields < maxYields
 		if mayYield && slices.ContainsFunc(held, isHeld) {
 			a.onStall = func(ctx context.Context) error { return ga.yield(ctx, held) }
-			a.impatient = slices.ContainsFunc(held, countsFromGrant)
+			a.impatient = slices.ContainsFunc(held, hasMinHold)
 		}
 
 		l, err := ga.acquire(ctx, g, a)
@@ -65,12 +67,16 @@ func (ga *gatherer) gather(ctx context.Context, g *Group) error {
 			return err
 		}
 		held[i] = l
+		if l != nil && l.ownTTL && slices.Contains(held, nil) {
+			renewals.Go(func() error { return l.renewUntil(ctx, gathered, a.expireAfter) })
+		}
 	}
-	return nil
+	close(gathered)
+	return renewals.Wait()
 }
 
-// countsFromGrant reports whether a wait would use up the ExpireAfter or MinHold of l, which may be nil.
-func countsFromGrant(l *Lease) bool { return l != nil && (l.ownTTL || l.minHold) }
+// hasMinHold reports whether l, which may be nil, has a minimum hold, which a wait would use up.
+func hasMinHold(l *Lease) bool { return l != nil && l.minHold }
 
 // first returns the index of the claim to begin with, or -1 if there are none. It prefers the one
 // with Once, so that a job whose work is done waits for no other lock.
@@ -114,6 +120,25 @@ func (ga *gatherer) yield(ctx context.Context, leases []*Lease) error {
 	return releases.Wait()
 }
 
+// renewUntil keeps the wait for other locks from using up a lease's ExpireAfter. It renews the lease
+// for ttl until gathered is closed, and then once more. It returns nil if the lease is yielded or
+// lost, because the group reports a loss.
+func (l *Lease) renewUntil(ctx context.Context, gathered <-chan struct{}, ttl time.Duration) error {
+	for last := false; !last; {
+		select {
+		case <-time.After(time.Until(l.Deadline()) / 2):
+		case <-gathered:
+			last = true
+		case <-l.ctx.Done():
+			return nil
+		}
+		if err := l.Renew(ctx, ttl); err != nil && l.ctx.Err() == nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // yield releases a lease that has not been used. It fails if the lease was lost or revoked.
 func (l *Lease) yield(ctx context.Context) error {
 	s := l.session
@@ -142,6 +167,7 @@ func (l *Lease) beginYield() (*pb.Request, error) {
 	if l.lost != nil {
 		return nil, l.lost
 	}
+	l.released = true
 	l.minHold = false
 	l.leaveGroup()
 	l.stop(errReleased)

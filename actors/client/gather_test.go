@@ -55,11 +55,11 @@ func TestJobYieldsUnlessItMustKeepItsOrder(t *testing.T) {
 	}
 }
 
-func TestJobKeepsItsLocksInAQueueThatMovesUnlessTheirTimeRuns(t *testing.T) {
+func TestJobKeepsItsLocksInAQueueThatMovesUnlessOneHasAMinimumHold(t *testing.T) {
 	for _, test := range []struct {
 		option client.Option
 		token  client.Token
-	}{{nil, 1}, {client.ExpireAfter(time.Minute), 2}, {client.MinHold(time.Minute), 2}} {
+	}{{nil, 1}, {client.ExpireAfter(time.Minute), 1}, {client.MinHold(time.Minute), 2}} {
 		inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 			for range 20 {
 				startAcquire(t.Context(), open(t, c, "other"), "B", client.ExpireAfter(900*time.Millisecond))
@@ -67,6 +67,24 @@ func TestJobKeepsItsLocksInAQueueThatMovesUnlessTheirTimeRuns(t *testing.T) {
 			g, _ := startWork(t, c, client.Lock("A", test.option), client.Lock("B"))
 			wantEqual(t, "token of A", g.Lease("A").Token(), test.token)
 		})
+	}
+}
+
+func TestWaitForOtherLocksDoesNotUseUpExpireAfter(t *testing.T) {
+	for _, limit := range []time.Duration{500 * time.Millisecond, time.Minute} {
+		for _, keepOrder := range []bool{false, true} {
+			inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+				acquire(t, open(t, c, "other"), "B", client.ExpireAfter(10*time.Second))
+				locks := []client.Claim{client.Lock("A", client.ExpireAfter(limit)), client.Lock("B")}
+				hang := func(ctx context.Context, _ *client.Group) error {
+					wantBetween(t, "time for the work", elapsed(func() { <-ctx.Done() }), limit*9/10, limit)
+					return nil
+				}
+				result, err := c.Run(t.Context(), client.Job{Locks: locks, KeepOrder: keepOrder}, hang)
+				wantError(t, err, client.ErrLeaseLost)
+				wantEqual(t, "attempts", result.Attempts, 1)
+			})
+		}
 	}
 }
 

@@ -34,7 +34,7 @@ func TestFailedRunLeavesNothing(t *testing.T) {
 		acquire(t, open(t, c, "other"), "B")
 		for want, opt := range map[error]client.Option{
 			client.ErrLocked:         client.NoWait(),
-			context.DeadlineExceeded: client.ExpireAfter(time.Second), // A keeps expiring during the wait for B
+			context.DeadlineExceeded: client.ExpireAfter(time.Second),
 		} {
 			err := run(timeout(t, time.Minute), c, claims("A B", opt, client.MinHold(time.Hour)), nil)
 			wantError(t, err, want)

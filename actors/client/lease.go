@@ -45,7 +45,7 @@ type Lease struct {
 	group    *Group        // or nil
 	lost     error
 	timedOut bool // it is lost because it was not extended in time (N7)
-	released bool // Release or Abandon has been called
+	released bool // it has been released, abandoned or yielded
 }
 
 // localDeadline returns the deadline of l on the local clock. The service does not expire l before

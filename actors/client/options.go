@@ -105,6 +105,8 @@ func MaxQueue(n uint32) Option {
 // ExpireAfter ends the lease d after its grant, even if the job is healthy, unless [Lease.Renew]
 // extends it. Use it to take the lock away from work that hangs. d is between 1 ms and 24 h. By
 // default a lease lasts as long as its session; see the TTL of a [Job].
+//
+// Among the Locks of a job, d counts from the last grant, so the wait for the others does not use it up.
 func ExpireAfter(d time.Duration) Option {
 	return func(o *acquireOptions) { o.expireAfter = d }
 }
