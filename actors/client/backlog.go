@@ -37,6 +37,8 @@ const (
 // deadlock. It is safe for concurrent use.
 type backlog struct {
 	lastTicket atomic.Uint64
+	created    time.Time
+	responded  atomic.Int64 // nanoseconds from created to the last call of noteResponse
 
 	mu       sync.Mutex
 	opens    int
@@ -90,7 +92,18 @@ func (e *entrant) join(queue *entrants) {
 	queue.ReplaceOrInsert(e)
 }
 
-func newBacklog() *backlog { return &backlog{ready: newEntrants(), lines: make(map[string]*line)} }
+func newBacklog() *backlog {
+	return &backlog{created: time.Now(), ready: newEntrants(), lines: make(map[string]*line)}
+}
+
+// noteResponse notes that the service has opened or extended a session.
+func (b *backlog) noteResponse() { b.responded.Store(int64(time.Since(b.created))) }
+
+// inOutage reports whether the service has stopped responding. A job in a line sends no requests,
+// so it must learn that from the keepalives of the jobs ahead of it.
+func (b *backlog) inOutage() bool {
+	return time.Since(b.created)-time.Duration(b.responded.Load()) > 3*maxKeepAliveInterval
+}
 
 func (b *backlog) newTicket() ticket { return ticket(b.lastTicket.Add(1)) }
 
@@ -207,7 +220,8 @@ func (b *backlog) hold(e *entrant, lock string) {
 	e.join(l.waiting)
 	if time.Since(b.loggedAt) >= backlogLogInterval {
 		b.loggedAt = time.Now()
-		e.log.Warn("so many jobs are waiting for locks that further ones wait in this process, "+
+		// A slow logger must not block every job on mu.
+		go e.log.Warn("so many jobs are waiting for locks that further ones wait in this process, "+
 			"where lkactor why cannot see them", "lock", lock, "in_service", b.requests)
 	}
 }

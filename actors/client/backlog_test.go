@@ -119,6 +119,26 @@ func TestJobsKeepTheirOutcomesDuringABacklog(t *testing.T) {
 	})
 }
 
+func TestJobInTheProcessTellsAnOutageFromABusyLock(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, direct *client.Client) {
+		acquire(t, open(t, direct, "holder"), "L")
+		var down atomic.Bool
+		c := client.New(transportFunc(func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
+			if down.Load() {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}
+			return engine.Transport().RoundTrip(ctx, req)
+		}))
+		defer c.Close()
+		startBacklog(t, func() *client.Client { return c }, func(int) string { return "L" })
+		wait := func() error { return run(timeout(t, 16*time.Second), c, claims("L"), noWork) }
+		wantError(t, wait(), client.ErrLocked)
+		down.Store(true)
+		wantOtherError(t, wait(), client.ErrLocked)
+	})
+}
+
 func TestJobsBehindAStuckLockReachTheServiceOnceTheBacklogIsOver(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		holder := open(t, c, "holder")

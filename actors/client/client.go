@@ -101,8 +101,9 @@ func newClient(t *transport.Client, l limits) *Client {
 }
 
 // Close closes the client's sessions, as by [Session.Close], and then its connections. It first
-// cancels the work of the running jobs, and waits for it. Pending and later
-// calls fail with [ErrClosed], except that another Close returns the same result.
+// cancels the work of the running jobs, and waits for it. Pending and later calls fail with
+// [ErrClosed], except that another Close returns the same result. A session that is still being
+// opened holds no lock, and is left to expire.
 func (c *Client) Close() error { return c.closeOnce.do(c.close) }
 
 func (c *Client) isClosing() bool {

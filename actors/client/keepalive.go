@@ -169,6 +169,7 @@ func (s *Session) sendKeepAlive() {
 		return
 	}
 	s.keepAliveSucceeded(r.Sent)
+	s.client.backlog.noteResponse()
 	s.reconcile(r.GetKeepAlive(), r.Sent)
 	s.scheduleKeepAlive(s.untilKeepAlive(r.Sent))
 }

@@ -191,7 +191,7 @@ func (r *runner) ensureSession(ctx context.Context, ga *gatherer) error {
 	options := sessionOptions{ttl: r.job.TTL, metadata: r.job.Metadata}
 	start := time.Now()
 	s, err := r.client.open(ctx, options.request(r.job.Name), e)
-	if e.lock != "" {
+	if e.lock != "" && !r.client.backlog.inOutage() {
 		ga.wait.busy(e.lock, nil)
 	}
 	r.result.Waited += time.Since(start)

@@ -71,7 +71,7 @@ func (c *Client) open(ctx context.Context, req *pb.OpenSessionRequest, e *entran
 		defer c.backlog.endOpen()
 		c.yieldToKeepAlives(ctx)
 	}
-	// Close empties the backlog, and nothing would close the sessions of those jobs.
+	// Closing the other sessions admits the waiting jobs, whose sessions nothing would close.
 	if c.isClosing() {
 		return nil, fmt.Errorf("open session %q: %w", name, ErrClosed)
 	}
@@ -93,6 +93,7 @@ func (c *Client) open(ctx context.Context, req *pb.OpenSessionRequest, e *entran
 	if err := s.start(r); err != nil {
 		return nil, fmt.Errorf("open session %q: %w", name, err)
 	}
+	c.backlog.noteResponse()
 	s.warnIfTooFar()
 	return s, nil
 }

@@ -22,9 +22,9 @@ const (
 )
 
 // Run returns a producer of actors that run t under its locks, send [Done] to their parent and
-// stop. Each actor makes one call of [client.Client.Run], which describes how it waits and when it
-// starts over. Jobs wait concurrently, so they do not reach a lock's queue in the order in which they
-// were spawned.
+// stop. Each actor calls [client.Client.Run], which describes how it waits and when it starts over.
+// Jobs wait concurrently, so they do not reach a lock's queue in the order in which they were
+// spawned.
 //
 // Stopping the actor cancels the work and waits for it to end. Only then do the locks pass on.
 // Closing c does the same, but waits only for a limited time. If the work is still running 10 s
