@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/asynkron/protoactor-go/actor"
+	"go.opentelemetry.io/otel/metric/noop"
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/internal/reference"
@@ -19,11 +20,15 @@ func TestRunPassesEveryCase(t *testing.T) {
 	}
 	system := actor.NewActorSystem()
 	t.Cleanup(system.Shutdown)
+	// With metrics, Proto.Actor takes other paths to spawn an actor and to deliver a message.
+	metered := actor.NewActorSystem(actor.WithMetricProviders(noop.NewMeterProvider()))
+	t.Cleanup(metered.Shutdown)
+	systems := map[string]*actor.ActorSystem{"actors": system, "actors with metrics": metered, "inline": nil}
 	for _, c := range cases {
 		t.Run(c.Name, func(t *testing.T) {
-			t.Parallel() // the calls share one system
+			t.Parallel() // the calls share the systems
 			want := "[" + strings.Join(c.Expect, ",") + "]"
-			for name, system := range map[string]*actor.ActorSystem{"actors": system, "inline": nil} {
+			for name, system := range systems {
 				got, err := actors.Run(t.Context(), system, c.Log)
 				if err != nil || string(got) != want {
 					t.Errorf("%s: got %s, %v\nwant %s", name, got, err, want)

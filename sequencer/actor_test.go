@@ -194,6 +194,22 @@ func TestStoppingAChildStopsAnIdleEngine(t *testing.T) {
 	}
 }
 
+func TestWatchOnAChildIsAnsweredWhileTheEngineStops(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, s := newContendedHarness(t, new(*pb.Response))
+		var stopped interface{ Wait() error }
+		h.post(forChild{func() {
+			// The sequencer handles its own Stop first, and then these messages in order.
+			h.system.Root.Stop(h.pid)
+			h.post(forChild{func() { stopped = h.system.Root.StopFuture(s.lock.pid) }})
+		}})
+		synctest.Wait()
+		if err := stopped.Wait(); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 func TestLockIsChangedOnItsOwnGoroutine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, s := newContendedHarness(t, new(*pb.Response))

@@ -78,7 +78,7 @@ func (c *children) SpawnGraph() machine.Actor {
 }
 
 func (c *children) spawn(a actor.Actor) *child {
-	ch := &child{parent: c, actor: a, mailbox: mailbox{parent: c}}
+	ch := &child{mailbox: mailbox{parent: c}, actor: a}
 	c.spawning = ch
 	ch.pid = c.ctx.Spawn(c.props)
 	return ch
@@ -88,10 +88,8 @@ func (c *children) spawn(a actor.Actor) *child {
 // stopped. A supervisor would restart the actor without its state, and tokens would repeat. For the
 // machine, child implements machine.Actor.
 type child struct {
-	parent    *children
+	mailbox
 	actor     actor.Actor
-	pid       *actor.PID
-	mailbox   mailbox
 	discarded bool // the machine has stopped it
 
 	// These are nil unless the child has a goroutine. Only the sequencer's goroutine may call them: a

@@ -1,6 +1,10 @@
 package sequencer
 
-import "github.com/asynkron/protoactor-go/actor"
+import (
+	"sync"
+
+	"github.com/asynkron/protoactor-go/actor"
+)
 
 // A mailbox delivers the messages of one child. It implements actor.Mailbox, but has no queue.
 //
@@ -8,7 +12,11 @@ import "github.com/asynkron/protoactor-go/actor"
 // can come from any goroutine. It waits in the sequencer's own mailbox, and is delivered from there.
 type mailbox struct {
 	parent  *children
+	pid     *actor.PID
 	invoker actor.MessageInvoker
+
+	mu       sync.Mutex
+	stopping bool // Stop has been posted
 }
 
 // forChild is the message that makes the sequencer deliver a message to one of its children.
@@ -27,10 +35,27 @@ func (m *mailbox) PostUserMessage(message any) {
 func (m *mailbox) PostSystemMessage(message any) {
 	switch message.(type) {
 	case *actor.Stop, *actor.Watch, *actor.Unwatch:
-		m.parent.post(forChild{func() { m.invoker.InvokeSystemMessage(message) }})
+		_, isWatch := message.(*actor.Watch)
+		if queued := m.enqueue(message); !queued && isWatch {
+			// Proto.Actor answers such a dead letter with Terminated.
+			m.parent.ctx.ActorSystem().DeadLetter.SendSystemMessage(m.pid, message)
+		}
 	default:
 		// A child has nothing to do when it starts, and is never suspended or restarted.
 	}
+}
+
+// enqueue posts a system message, and reports whether it did. It posts none after Stop, because the
+// sequencer may end as soon as it has delivered that.
+func (m *mailbox) enqueue(message any) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.stopping {
+		return false
+	}
+	_, m.stopping = message.(*actor.Stop)
+	m.parent.post(forChild{func() { m.invoker.InvokeSystemMessage(message) }})
+	return true
 }
 
 // RegisterHandlers implements actor.Mailbox.
