@@ -17,7 +17,7 @@ const stdinName = "-"
 type Input struct {
 	Name   string // for messages
 	reader *bufio.Reader
-	file   *os.File // nil for standard input
+	source io.Closer
 }
 
 // An inputError reports a failure to read an input, as opposed to invalid content.
@@ -40,17 +40,17 @@ func OpenInput(ctx context.Context, name string, stdin io.Reader) (*Input, error
 			pw.CloseWithError(err)
 		}()
 		context.AfterFunc(ctx, func() { pw.CloseWithError(ctx.Err()) })
-		return newInput("stdin", pr, nil)
+		return newInput("stdin", pr)
 	}
 	file, err := os.Open(name)
 	if err != nil {
 		return nil, &inputError{name, unwrapPathError(err)}
 	}
-	return newInput(name, file, file)
+	return newInput(name, file)
 }
 
-func newInput(name string, r io.Reader, file *os.File) (*Input, error) {
-	in := &Input{Name: name, file: file}
+func newInput(name string, r io.ReadCloser) (*Input, error) {
+	in := &Input{Name: name, source: r}
 	content, err := history.Decompress(bufio.NewReader(r))
 	if err != nil {
 		in.Close()
@@ -79,12 +79,9 @@ func (in *Input) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Close closes the file. It leaves standard input open.
-func (in *Input) Close() {
-	if in.file != nil {
-		in.file.Close()
-	}
-}
+// Close closes the file, and interrupts a concurrent Read. It leaves standard input open, and may be
+// called more than once.
+func (in *Input) Close() { in.source.Close() }
 
 // unwrapPathError strips the operation and the path from a file error.
 func unwrapPathError(err error) error {

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 	"unicode/utf8"
 
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
@@ -42,6 +43,19 @@ func TestOutputErrorIsReported(t *testing.T) {
 		if want := "lkactor: cannot write the output: disk full\n"; code != cli.ExitOutput || stderr.String() != want {
 			t.Errorf("%q: exit code %d, stderr %q; want %d, %q", args, code, &stderr, cli.ExitOutput, want)
 		}
+	}
+}
+
+func TestOutputErrorEndsTheWaitForInput(t *testing.T) {
+	stdin, operations := io.Pipe()
+	defer operations.Close()
+	// After a full batch, replay reads on without waiting for the results to be written.
+	go fmt.Fprint(operations, strings.Repeat("[]\n", 512))
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	code := Run(ctx, []string{"replay", "--format", "lines"}, stdin, failingWriter{}, io.Discard)
+	if code != cli.ExitOutput || ctx.Err() != nil {
+		t.Errorf("exit code %d, context error %v; want %d before the timeout", code, ctx.Err(), cli.ExitOutput)
 	}
 }
 
