@@ -17,7 +17,10 @@ const (
 	// replayBatch is the maximum number of operations in one message to the sequencer.
 	replayBatch = 512
 	// maxBatches limits the batches that have been read, but whose results are not yet written.
-	maxBatches = 8
+	maxBatches = 3
+	// maxListings limits the inspect and status operations that run together, because each result
+	// can list thousands of leases.
+	maxListings = 32
 )
 
 // Replay runs a plain operation log against a fresh lock service (rule O). The service runs on
@@ -177,11 +180,16 @@ func (p *pipeline) writeAll(write func([]lease.Result) error) error {
 }
 
 // nextPart returns how many of ops to run together. A repeat can take a long time, so it gets a
-// part of its own. That way the earlier results are written without waiting for it, and a cancellation
-// is noticed as soon as it ends.
+// part of its own. That way the earlier results are written without waiting for it, and a
+// cancellation is noticed as soon as it ends.
 func nextPart(ops []lease.Operation) int {
+	listings := 0
 	for i := range ops {
-		if ops[i].Kind == lease.Repeat {
+		kind := ops[i].Kind
+		if kind == lease.Inspect || kind == lease.Status {
+			listings++
+		}
+		if kind == lease.Repeat || listings > maxListings {
 			return max(i, 1)
 		}
 	}

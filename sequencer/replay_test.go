@@ -54,7 +54,10 @@ func TestReplayReadsAheadOnlyAfterFullReadsAndWithinALimit(t *testing.T) {
 				return size, nil
 			}
 			failure := errors.New("failure")
-			err := Replay(t.Context(), nil, read, func([]lease.Result) error {
+			err := Replay(t.Context(), nil, read, func(results []lease.Result) error {
+				if len(results) != maxListings {
+					t.Errorf("got %d listings at once, want %d", len(results), maxListings)
+				}
 				synctest.Wait()
 				return failure
 			})
