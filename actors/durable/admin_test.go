@@ -178,7 +178,7 @@ func TestForwardedBackupFailsWithItsLeader(t *testing.T) {
 }
 
 func TestForwardedBackupFailsIfItsLeaderFailsMidway(t *testing.T) {
-	t.Parallel()
+	useLargeSegments(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, Config{})
 		a := c.lead("a")

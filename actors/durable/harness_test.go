@@ -66,6 +66,13 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
+// useLargeSegments is for a test that logs megabytes. Each segment stays open, and a laptop may allow
+// only 256 open files. The setting is global, so the test must not call t.Parallel.
+func useLargeSegments(t *testing.T) {
+	wal.SegmentSizeBytes = 1 << 20
+	t.Cleanup(func() { wal.SegmentSizeBytes = testSegmentBytes })
+}
+
 func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {

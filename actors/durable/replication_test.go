@@ -48,7 +48,7 @@ func (m *testMember) writeValues(size int) {
 }
 
 func TestFollowerCatchesUpOverASlowLink(t *testing.T) {
-	t.Parallel()
+	useLargeSegments(t)
 	const bytesPerSecond = 5_000_000 / 8
 	for _, source := range []string{"log", "snapshot"} {
 		runBubble(t, source, func(t *testing.T) {
@@ -91,7 +91,7 @@ func TestFollowerCatchesUpOverASlowLink(t *testing.T) {
 
 // A follower whose sequencer is slow acknowledges nothing, so entries do not pile up in its memory.
 func TestSlowFollowerIsSentLittle(t *testing.T) {
-	t.Parallel()
+	useLargeSegments(t)
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := newBrakedCluster(t, "a", "b", "c")
 		leader := c.lead("a")
