@@ -106,7 +106,7 @@ func (c *Client) NewCall(owner context.Context, req *pb.Request, retryAfter time
 // be called before Run.
 //
 // The call waits on the current route for d, less the time that two further routes need (see race).
-// With a shorter wait, a fleet would dial the other members in vain during each election. A
+// With a shorter wait, a fleet would needlessly dial the other members during each election. A
 // [RoundTripper] may lose requests, so a call over one keeps its retry interval.
 func (c *Call) FailOverWithin(d time.Duration) {
 	if c.race == nil {
