@@ -8,6 +8,7 @@
 //	go run ./bench/scale [flags] jobs      # memory and disk stay flat over many jobs
 //	go run ./bench/scale [flags] ttl       # the shortest TTL that survives a member failure
 //	go run ./bench/scale [flags] history   # the size of a day's history, and the cost of questions
+//	go run ./bench/scale [flags] replay    # the speed of replay, on actors and inline
 package main
 
 import (
@@ -28,7 +29,8 @@ import (
 const concurrency = 512
 
 func main() {
-	n := flag.Uint("n", 0, "number of sessions (default 40000), jobs (1000000), ttl rounds (3) or hours of history (24)")
+	n := flag.Uint("n", 0,
+		"number of sessions (default 40000), jobs (1000000), ttl rounds (3), hours of history (24) or replay rounds (7)")
 	harness.Main(func(ctx context.Context, binary string) (*report.Result, error) {
 		switch strings.Join(flag.Args(), " ") {
 		case "sessions":
@@ -39,8 +41,10 @@ func main() {
 			return shortestTTL(ctx, binary, cmp.Or(int(*n), 3))
 		case "history":
 			return longHistory(ctx, binary, time.Duration(cmp.Or(*n, 24))*time.Hour)
+		case "replay":
+			return replaySpeed(ctx, binary, cmp.Or(int(*n), 7))
 		}
-		return nil, errors.New("usage: scale [flags] sessions|jobs|ttl|history")
+		return nil, errors.New("usage: scale [flags] sessions|jobs|ttl|history|replay")
 	})
 }
 
