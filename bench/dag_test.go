@@ -9,8 +9,10 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/job"
 )
@@ -172,6 +174,34 @@ func TestDAGFinishes(t *testing.T) {
 			store.start(t).runDAG(t, newDAG(100, 20, 0), new(totals))
 		})
 	}
+}
+
+// A countingTransport counts the requests that it delivers.
+type countingTransport struct {
+	client.Transport
+	requests atomic.Int64
+}
+
+func (c *countingTransport) RoundTrip(ctx context.Context, req *client.Request) (*client.Response, error) {
+	c.requests.Add(1)
+	return c.Transport.RoundTrip(ctx, req)
+}
+
+// The waits are short, so no job should yield. A job has 3.65 locks on average, and a session.
+func TestDAGNeedsFewRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		system := newSystem(t)
+		counter := &countingTransport{Transport: startEngine(t, system, actors.Config{}).Transport()}
+		c := client.New(counter)
+		defer c.Close()
+		s := &service{system: system, clients: []*client.Client{c}}
+		s.runDAG(t, newDAG(dagJobs, dagTables, 0), new(totals))
+		perJob := float64(counter.requests.Load()) / dagJobs
+		t.Logf("%.2f requests per job", perJob)
+		if perJob > 6 {
+			t.Error("want at most 6")
+		}
+	})
 }
 
 func TestDAGChecksDependencies(t *testing.T) {
