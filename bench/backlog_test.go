@@ -81,9 +81,9 @@ func floods() []flood {
 	return []flood{{name: "free", tables: 100}, {name: "held", tables: 100, held: []string{pool}}, short}
 }
 
-// BenchmarkBacklog spawns 100,000 jobs at once, beside one that is already running, and fails unless
-// all of them succeed. It compares their CPU time with that of a tenth as many, for which no lock is
-// held.
+// BenchmarkBacklog spawns 100,000 jobs at once, beside one that is already running, and fails
+// unless all of them succeed. It compares their CPU time with that of a tenth as many, for which no
+// lock is held.
 func BenchmarkBacklog(b *testing.B) {
 	for _, store := range backlogStores {
 		for _, f := range floods() {
@@ -130,8 +130,8 @@ func (f flood) run(b *testing.B, system *actor.ActorSystem, newClient func() *cl
 	return u
 }
 
-// BenchmarkRunning measures the CPU that running jobs need to keep their leases, in the client and the
-// service together.
+// BenchmarkRunning measures the CPU that running jobs need to keep their leases, in the client and
+// the service together.
 func BenchmarkRunning(b *testing.B) {
 	for _, store := range backlogStores {
 		b.Run("store="+store.name, func(b *testing.B) {
@@ -163,7 +163,8 @@ func BenchmarkRunning(b *testing.B) {
 	}
 }
 
-// spawnAll spawns n jobs at once. When all have ended, the channel receives nil or one of their errors.
+// spawnAll spawns n jobs at once. When all have ended, the channel receives nil or one of their
+// errors.
 func spawnAll(system *actor.ActorSystem, newClient func() *client.Client, n int, task func(int) job.Task) <-chan error {
 	result := make(chan error, 1)
 	var err error

@@ -31,8 +31,8 @@ func BenchmarkDAG(b *testing.B) {
 	}
 }
 
-// BenchmarkScheduler reports how well a burst of jobs, and a stream with one slow job, are scheduled.
-// All times are on a fake clock.
+// BenchmarkScheduler reports how well a burst of jobs, and a stream with one slow job, are
+// scheduled. All times are on a fake clock.
 func BenchmarkScheduler(b *testing.B) {
 	for _, load := range []string{"burst", "slow-job"} {
 		w := workloadFromFlags(load == "slow-job")

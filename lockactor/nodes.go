@@ -99,7 +99,8 @@ func (l *list) push(n *node) {
 	l.len++
 }
 
-// displace adds n at the position of old, and moves old to the end, where its removal leaves no gap.
+// displace adds n at the position of old, and moves old to the end, where its removal leaves no
+// gap.
 func (l *list) displace(old, n *node) {
 	n.prev = old.prev
 	n.next = old.next

@@ -2,8 +2,8 @@ package sequencer
 
 import "math"
 
-// A dispatcher runs the sequencer on a dedicated goroutine. Proto.Actor's default dispatcher starts a
-// new goroutine for each burst of messages, which is slower and invisible in a goroutine profile.
+// A dispatcher runs the sequencer on a dedicated goroutine. Proto.Actor's default dispatcher starts
+// a new goroutine for each burst of messages, which is slower and invisible in a goroutine profile.
 type dispatcher struct {
 	work    chan func() // a mailbox schedules at most one function at a time
 	stopped bool

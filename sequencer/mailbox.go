@@ -9,7 +9,8 @@ import (
 // A mailbox delivers the messages of one child. It implements actor.Mailbox, but has no queue.
 //
 // A request of the sequencer is delivered before the send returns. Any other message, such as Stop,
-// can come from any goroutine. It waits in the sequencer's own mailbox, and is delivered from there.
+// can come from any goroutine. It waits in the sequencer's own mailbox, and is delivered from
+// there.
 type mailbox struct {
 	parent  *children
 	pid     *actor.PID

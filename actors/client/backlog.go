@@ -33,8 +33,8 @@ const (
 //	           └────────────────────────────────┘ one at a time, once the crowd has thinned
 //
 // A job waits only for older jobs, so it cannot starve, even if several of its locks take turns at
-// being crowded. Their requests would be ahead of its own in the service too, so the backlog adds no
-// deadlock. It is safe for concurrent use.
+// being crowded. Their requests would be ahead of its own in the service too, so the backlog adds
+// no deadlock. It is safe for concurrent use.
 type backlog struct {
 	lastTicket atomic.Uint64
 	created    time.Time
@@ -77,8 +77,8 @@ func newEntrants() *entrants {
 	return btree.NewG(degree, (*entrant).before)
 }
 
-// before reports whether e goes first. A caller that never waits in a line needs a prompt answer, or
-// holds other locks meanwhile, so it does not queue behind a burst either.
+// before reports whether e goes first. A caller that never waits in a line needs a prompt answer,
+// or holds other locks meanwhile, so it does not queue behind a burst either.
 func (e *entrant) before(other *entrant) bool {
 	urgent, otherUrgent := len(e.claims) == 0, len(other.claims) == 0
 	if urgent != otherUrgent {

@@ -126,8 +126,8 @@ func (c Claim) checkWithoutWork() error {
 	return c.check()
 }
 
-// inNameOrder returns a sorted copy of a job's claims that has only the first claim on each lock. It
-// returns an error if a claim is invalid or contradicts another.
+// inNameOrder returns a sorted copy of a job's claims that has only the first claim on each lock.
+// It returns an error if a claim is invalid or contradicts another.
 func inNameOrder(claims []Claim) ([]Claim, error) {
 	claims = slices.Clone(claims)
 	slices.SortStableFunc(claims, func(a, b Claim) int { return cmp.Compare(a.lock, b.lock) })

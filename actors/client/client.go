@@ -74,9 +74,9 @@ func newLimits(log *slog.Logger) limits {
 // If t has a method Logger() *slog.Logger, the client uses the result like [Config.Logger].
 func New(t Transport) *Client { return Factory(t)() }
 
-// Factory returns a function that is like [New] for t. Its clients share their limits on requests and
-// on log lines, so many of them burden the engine no more than one. Each has its own sessions, and is
-// closed on its own.
+// Factory returns a function that is like [New] for t. Its clients share their limits on requests
+// and on log lines, so many of them burden the engine no more than one. Each has its own sessions,
+// and is closed on its own.
 func Factory(t Transport) func() *Client {
 	if t == nil {
 		panic("client: nil transport")
@@ -176,9 +176,9 @@ func (c *Client) Read(ctx context.Context, lock, key string) (value string, ok b
 // recordTimeout limits the attempts of MarkDone.
 const recordTimeout = 30 * time.Second
 
-// MarkDone records that the work under a lock has succeeded for a value of [Once]. [Client.Run] does
-// that itself, unless the lease was lost. MarkDone is fenced like [Client.Write], but is retried for
-// up to 30 s. Every error matches [ErrNotRecorded].
+// MarkDone records that the work under a lock has succeeded for a value of [Once]. [Client.Run]
+// does that itself, unless the lease was lost. MarkDone is fenced like [Client.Write], but is
+// retried for up to 30 s. Every error matches [ErrNotRecorded].
 func (c *Client) MarkDone(ctx context.Context, lock, value string, token Token) error {
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()

@@ -28,9 +28,9 @@ func (s *Session) closeTimeout() time.Duration {
 // Close cancels the contexts of the session's leases and then ends the session, which passes its
 // locks on. Finish all work under them first.
 //
-// If the session belongs to a job whose work is still running, Close cancels the work and waits up to
-// 5 s for it to return, while the keepalives continue. Close never passes a lock on before that, so
-// the work itself must not call Close.
+// If the session belongs to a job whose work is still running, Close cancels the work and waits up
+// to 5 s for it to return, while the keepalives continue. Close never passes a lock on before that,
+// so the work itself must not call Close.
 //
 // Close returns [ErrLeaseLost] if it discovers that a lease which seemed intact was revoked by
 // force. Unlike a release, it can tell, so close the session without releasing its last leases.

@@ -120,9 +120,9 @@ func (ga *gatherer) yield(ctx context.Context, leases []*Lease) error {
 	return releases.Wait()
 }
 
-// renewUntil keeps the wait for other locks from using up a lease's ExpireAfter. It renews the lease
-// for ttl until gathered is closed, and then once more. It returns nil if the lease is yielded or
-// lost, because the group reports a loss.
+// renewUntil keeps the wait for other locks from using up a lease's ExpireAfter. It renews the
+// lease for ttl until gathered is closed, and then once more. It returns nil if the lease is
+// yielded or lost, because the group reports a loss.
 func (l *Lease) renewUntil(ctx context.Context, gathered <-chan struct{}, ttl time.Duration) error {
 	for last := false; !last; {
 		select {

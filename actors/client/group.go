@@ -34,15 +34,16 @@ func (s *Session) newGroup(parent context.Context) *Group {
 	return &Group{session: s, ctx: ctx, cancel: cancel}
 }
 
-// Session returns the job's session, for its ID and for [Session.Detach]. The work must not close it.
+// Session returns the job's session, for its ID and for [Session.Detach]. The work must not close
+// it.
 func (g *Group) Session() *Session { return g.session }
 
 // Context returns the context of the work. It is canceled when any lease in the group is lost, with
 // the same cause, and when the job is canceled or ends. Releasing one lease does not cancel it.
 func (g *Group) Context() context.Context { return g.ctx }
 
-// Leases returns the group's leases in the order in which they were acquired, which need not be that
-// of their names. To find one, use [Group.Lease].
+// Leases returns the group's leases in the order in which they were acquired, which need not be
+// that of their names. To find one, use [Group.Lease].
 func (g *Group) Leases() []*Lease {
 	g.session.mu.Lock()
 	defer g.session.mu.Unlock()

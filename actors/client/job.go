@@ -59,21 +59,22 @@ type Result struct {
 	Waited time.Duration
 
 	// CloseErr is the result of [Session.Close] for the job's session. Most callers can ignore it: a
-	// lost lease is also in the job's error, and after other failures the locks pass on within the TTL.
+	// lost lease is also in the job's error, and after other failures the locks pass on within the
+	// TTL.
 	CloseErr error
 }
 
 // Run acquires the locks of job, calls work, and passes the locks on when work returns or panics.
-// The context of work is canceled when ctx is done, a lease is lost or the client is closed. work can
-// acquire further locks through its [Group], and release some early.
+// The context of work is canceled when ctx is done, a lease is lost or the client is closed. work
+// can acquire further locks through its [Group], and release some early.
 //
 // Run calls work again only if work has acquired a further lock, has become a deadlock victim as a
 // result, and has returned an error. Nothing is rolled back, so such work must be safe to repeat.
 // Before the work begins, Run also starts over if its session or a lease expires.
 //
-// If the work has started, Run returns its error, which is joined with [ErrLeaseLost] if the work may
-// have been unprotected. The error matches [ErrNotRecorded] if [Once] could not record a success, and
-// [ErrDeadlock] if a victim could not begin again.
+// If the work has started, Run returns its error, which is joined with [ErrLeaseLost] if the work
+// may have been unprotected. The error matches [ErrNotRecorded] if [Once] could not record a
+// success, and [ErrDeadlock] if a victim could not begin again.
 //
 // If the work has not started, the error is nil if Once skipped it. Otherwise it matches:
 //

@@ -256,8 +256,8 @@ func (l *Lease) release(ctx context.Context, skipMinHold bool) error {
 	return lost
 }
 
-// Expire treats the lease as if its time were up, unless it is already lost or released. It is for a
-// caller that needs longer to stop its work than [Lease.Context] allows, and so watches
+// Expire treats the lease as if its time were up, unless it is already lost or released. It is for
+// a caller that needs longer to stop its work than [Lease.Context] allows, and so watches
 // [Lease.Deadline] itself. The context's cause then says why the lease was not extended, and the
 // service records an expiry. The lock stays held until its release or its deadline.
 func (l *Lease) Expire() {

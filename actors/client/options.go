@@ -57,8 +57,8 @@ func (o *sessionOptions) request(name string) *pb.OpenSessionRequest {
 	return req
 }
 
-// An Option says how to acquire a lock. A nil Option has no effect, and neither does a zero limit or
-// duration.
+// An Option says how to acquire a lock. A nil Option has no effect, and neither does a zero limit
+// or duration.
 type Option func(*acquireOptions)
 
 type acquireOptions struct {
@@ -106,7 +106,8 @@ func MaxQueue(n uint32) Option {
 // extends it. Use it to take the lock away from work that hangs. d is between 1 ms and 24 h. By
 // default a lease lasts as long as its session; see the TTL of a [Job].
 //
-// Among the Locks of a job, d counts from the last grant, so the wait for the others does not use it up.
+// Among the Locks of a job, d counts from the last grant, so the wait for the others does not use
+// it up.
 func ExpireAfter(d time.Duration) Option {
 	return func(o *acquireOptions) { o.expireAfter = d }
 }
@@ -155,9 +156,9 @@ func Once(value string) Option {
 }
 
 // OnWait reports the progress of a request that has to wait. It calls fn when the request joins the
-// queue, when waited reaches 3 s, and then at least every 20 s. In these calls, resp has the holders
-// and a positive Position. When the request leaves the queue, it calls fn once more with a zero
-// Position, and with the Lease if the lock was granted.
+// queue, when waited reaches 3 s, and then at least every 20 s. In these calls, resp has the
+// holders and a positive Position. When the request leaves the queue, it calls fn once more with a
+// zero Position, and with the Lease if the lock was granted.
 //
 // A job can yield that lease and queue again. waited is the job's whole wait so far.
 //

@@ -129,8 +129,8 @@ func (r *runner) begin(ctx context.Context) (*Group, error) {
 	}
 }
 
-// checkLatency returns an error if the service responds so slowly that the job's leases are half over
-// by the time they arrive.
+// checkLatency returns an error if the service responds so slowly that the job's leases are half
+// over by the time they arrive.
 func (r *runner) checkLatency() error {
 	shortest, setting := r.session.ttl, "the TTL"
 	for _, c := range r.job.Locks {
@@ -146,7 +146,8 @@ func (r *runner) checkLatency() error {
 		context.DeadlineExceeded, latency.Round(time.Millisecond), shortest, setting)
 }
 
-// isExpiry reports whether err is the loss of a lease or session that was not meant to stop the job.
+// isExpiry reports whether err is the loss of a lease or session that was not meant to stop the
+// job.
 func isExpiry(err error) bool {
 	lost := errors.Is(err, ErrLeaseLost) || errors.Is(err, ErrSessionNotFound)
 	return lost && !errors.Is(err, ErrRevoked)

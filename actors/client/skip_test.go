@@ -342,7 +342,8 @@ func TestLatestKeepsItsVersionInNewSession(t *testing.T) {
 }
 
 // A newer job dies at each of its requests in turn, before or after that arrives. The older job
-// must run unless the newer request has arrived, and a retry must run unless the work has succeeded.
+// must run unless the newer request has arrived, and a retry must run unless the work has
+// succeeded.
 func TestJobDiesAtEveryStep(t *testing.T) {
 	for _, arrives := range []bool{false, true} {
 		died := true

@@ -86,8 +86,8 @@ func (i *interruption) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Resp
 }
 
 // compete queues jobs behind a holder, and then lets them run. The leader changes when one of them
-// first reaches the step. compete returns the jobs' errors in their order of arrival, and the indexes
-// of those that ran.
+// first reaches the step. compete returns the jobs' errors in their order of arrival, and the
+// indexes of those that ran.
 func compete(t *testing.T, launch launcher, opt func(int) client.Option, at step, change string) ([]error, []int) {
 	c := newCluster(t, Config{})
 	old := c.leader()

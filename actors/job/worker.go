@@ -116,7 +116,8 @@ func (w *worker) workAndRecover(ctx context.Context, g *client.Group) (err error
 	return w.work(ctx, g)
 }
 
-// logPanic logs the stack. Proto.Actor logs only the value, and a successful restart leaves no error.
+// logPanic logs the stack. Proto.Actor logs only the value, and a successful restart leaves no
+// error.
 func (w *worker) logPanic() {
 	log := w.log
 	if w.panicked.Stack != nil {

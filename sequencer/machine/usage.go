@@ -83,8 +83,9 @@ func (m *Machine) StoreGrowth(lock, key, value string) int {
 	return storedSize(lock, 1, len(key)+len(value))
 }
 
-// RecordGrowth returns the number of bytes that a lock needs to record a version and a value, either
-// of which may be zero. It also returns the user who would be charged if requester caused that (N14).
+// RecordGrowth returns the number of bytes that a lock needs to record a version and a value,
+// either of which may be zero. It also returns the user who would be charged if requester caused
+// that (N14).
 func (m *Machine) RecordGrowth(lock, requester string, latest int64, once string) (growth int, payer string) {
 	payer = m.peekLock(lock).recordPayer(requester)
 	if once != "" {

@@ -11,8 +11,8 @@ import (
 // Detect returns the format of a log, and a reader for the whole log.
 //
 // The format is [Lines] only if the first line is a complete array and more text follows, so every
-// valid [Array] log keeps its meaning. If the first line could be an operation, Detect therefore waits
-// for the start of the second. The returned reader reports any read error.
+// valid [Array] log keeps its meaning. If the first line could be an operation, Detect therefore
+// waits for the start of the second. The returned reader reports any read error.
 func Detect(r io.Reader) (Format, io.Reader) {
 	l := &lookahead{in: bufio.NewReader(r)}
 	format := Array

@@ -89,7 +89,8 @@ func (q *Queue) acquireCost(req *pb.AcquireRequest, user *account, acquired map[
 	return cost + edges/edgesPerUnit
 }
 
-// valuesCost estimates the cost of searching and copying the list of a lock's recorded values (N14).
+// valuesCost estimates the cost of searching and copying the list of a lock's recorded values
+// (N14).
 func (q *Queue) valuesCost(lock string) int {
 	return min(q.machine.Lock(lock).StoredBytes, request.MaxValueBytes) / listBytesPerUnit
 }

@@ -1,4 +1,5 @@
-// Package filetest provides fast directories and faulty files for the tests of the journal's packages.
+// Package filetest provides fast directories and faulty files for the tests of the journal's
+// packages.
 package filetest
 
 import (

@@ -79,8 +79,8 @@ func (in *Input) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Close closes the file, and interrupts a concurrent Read. It leaves standard input open, and may be
-// called more than once.
+// Close closes the file, and interrupts a concurrent Read. It leaves standard input open, and may
+// be called more than once.
 func (in *Input) Close() { in.source.Close() }
 
 // unwrapPathError strips the operation and the path from a file error.

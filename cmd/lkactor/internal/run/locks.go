@@ -15,8 +15,8 @@ import (
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/run/guard"
 )
 
-// withLocks runs work as a job with the flags' locks and the given TTL. ctx limits only the wait. If
-// the work has not started, the error has an exit code.
+// withLocks runs work as a job with the flags' locks and the given TTL. ctx limits only the wait.
+// If the work has not started, the error has an exit code.
 func (f *lockFlags) withLocks(
 	ctx context.Context, c *client.Client, ttl time.Duration, stderr io.Writer, work func(*heldLocks) error,
 ) (client.Result, error) {

@@ -14,7 +14,8 @@ import (
 // errCommandFailed keeps the client from recording --once. The guard's result has the details.
 var errCommandFailed = errors.New("the command failed")
 
-// conclude returns the error of the work, given how its command has ended. The locks are still held.
+// conclude returns the error of the work, given how its command has ended. The locks are still
+// held.
 func (h *heldLocks) conclude(c *client.Client, skip *skipFlags, result guard.Result) error {
 	switch {
 	case result.Lost || result.Late:
@@ -34,8 +35,8 @@ func (h *heldLocks) conclude(c *client.Client, skip *skipFlags, result guard.Res
 	return nil
 }
 
-// exit returns an error if something matters more than the command's own exit code: a lost lease, or
-// a success that was not recorded. err and closeErr are from [client.Client.Run].
+// exit returns an error if something matters more than the command's own exit code: a lost lease,
+// or a success that was not recorded. err and closeErr are from [client.Client.Run].
 func (h *heldLocks) exit(result guard.Result, err, closeErr error) error {
 	lost := context.Cause(h.group.Context())
 	endedInTime := h.gaveUp && !result.Late
