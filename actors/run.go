@@ -22,8 +22,8 @@ type SyntaxError = oplog.SyntaxError
 // whole seconds. Run returns a compact JSON array with one result for each operation. See
 // docs/guides/replay.md.
 //
-// The service runs on actors in system, or without actors if system is nil. The
-// results are the same. Calls share no state, so they may run concurrently, also in one system.
+// The service runs on actors in system, or without actors if system is nil. The results are the
+// same. Calls share no state, so they may run concurrently, also in one system.
 //
 // An operation that is invalid or rejected has a result like any other, such as "error: not
 // holder". Run itself fails, and returns no results, if ctx is done, if an actor fails, or if log

@@ -206,8 +206,8 @@ func (s *Session) learnRevocationCause(ctx context.Context) {
 // Only the first call of Release or Abandon has an effect. A deferred Abandon therefore applies
 // unless the function has called Release, even inside [Client.WithLock].
 //
-// A lease with [Once] is held until its work ends. Until then, Release and Abandon
-// return [ErrInvalidArgument] and have no effect.
+// A lease with [Once] is held until its work ends. Until then, Release and Abandon return
+// [ErrInvalidArgument] and have no effect.
 func (l *Lease) Release(ctx context.Context) error { return l.releaseEarly(ctx, false) }
 
 // Abandon is like Release, but leaves no minimum hold (see [MinHold]). Use it if the work never

@@ -106,8 +106,7 @@ func MaxQueue(n uint32) Option {
 // extends it. Use it to take the lock away from work that hangs. d is between 1 ms and 24 h. By
 // default a lease lasts as long as its session; see the TTL of a [Job].
 //
-// Among the Locks of a job, d counts from the last grant, so the wait for the others does not use
-// it up.
+// If a job has several Locks, d counts from when it holds them all, so waiting does not use it up.
 func ExpireAfter(d time.Duration) Option {
 	return func(o *acquireOptions) { o.expireAfter = d }
 }
