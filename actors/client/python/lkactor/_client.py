@@ -131,7 +131,7 @@ class Client:
         A string stands for an exclusive lock. The timeout covers all of the locks. A lock that is
         named twice with different options raises ValueError before anything is acquired.
 
-        While the call waits for one lock, it may give the others back, so jobs can overtake each
+        While the call waits for one lock, it may yield the others, so jobs can overtake each
         other (N15). With keep_order, it acquires in name order and keeps its locks while it waits.
 
         The block can release a lease early with Lease.release, and go on under the others. To

@@ -72,11 +72,12 @@ def lock_for_call(
 
 def decorate(function: Callable[..., Any], new_block: Callable[..., Block[dict[str, Lease]]]) -> Callable[..., Any]:
     """Run each call in the block that new_block returns for its name and arguments."""
-    # Frameworks turn a function into an object, and their workers call the function inside it.
-    # Ordinary decorators return a routine, which includes any object that can serve as a method.
-    if not inspect.isroutine(function) and not isinstance(function, (partial, type)):
+    if not callable(function):
+        raise TypeError('with_lock needs a lock and a function; write @client.with_lock("name") above a def')
+    inner = inspect.unwrap(function, stop=_may_be_task)  # another decorator may hide the task
+    if _may_be_task(inner):
         raise TypeError(
-            f"with_lock needs a function, not an object of type {type(function).__name__}, because a worker could "
+            f"with_lock needs a function, not an object of type {type(inner).__name__}, because a worker could "
             "run a task object without the lock; put with_lock and its arguments directly above the def:\n\n"
             "    @task\n    @client.with_lock(...)\n    def job(): ..."
         )
@@ -112,6 +113,12 @@ def decorate(function: Callable[..., Any], new_block: Callable[..., Block[dict[s
         return None
 
     return call_async if inspect.iscoroutinefunction(function) else call
+
+
+def _may_be_task(function: object) -> bool:
+    # Frameworks turn a function into an object, and their workers call the function inside it.
+    # Ordinary decorators return a routine, which includes any object that can serve as a method.
+    return not inspect.isroutine(function) and not isinstance(function, (partial, type))
 
 
 def _log_skip(error: AlreadyDoneError) -> None:

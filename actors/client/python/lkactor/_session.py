@@ -90,7 +90,7 @@ class _Request:
     started: bool = False  # the application has received the lease
     done: bool = False  # the request must be canceled, or its lease released
     cleaning: bool = False  # the background thread is canceling or releasing it
-    yielded: bool = False  # the job gives the lease back unused, and will acquire it again
+    yielded: bool = False  # the job releases the lease unused, and will acquire it again
     revoked: bool = False  # according to the response to its release
     poll: Call | None = None  # the latest
     record: Record | None = None  # with once, after the work has succeeded

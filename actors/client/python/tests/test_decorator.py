@@ -126,7 +126,9 @@ def test_task_objects_are_refused_but_ordinary_decorators_stack(lkactor_server):
     def job():
         return client.get_lock("a").locked
 
-    pytest.raises(TypeError, client.with_lock("a"), functools.wraps(job)(Task())).match("@task\n +@client.with_lock")
+    task = functools.wraps(job)(Task())
+    for function in task, functools.wraps(task)(lambda: task()):
+        pytest.raises(TypeError, client.with_lock("a"), function).match("@task\n +@client.with_lock")
     for decorator in functools.cache, functools.partial, staticmethod, client.with_lock("b"):
         assert client.with_lock("a")(decorator(job))()
 
@@ -166,7 +168,7 @@ def test_mistakes_are_refused(lkactor_server):
         pytest.raises(ValueError, client.with_lock, "a", latest=version).match("such as latest=42")
     pytest.raises(ValueError, client.with_lock, "a", latest=int, timeout=0).match("timeout=0")
     pytest.raises(TypeError, client.with_lock, 7).match("name of a lock")
-    pytest.raises(TypeError, client.with_lock(generator), "argument").match("with_lock and its arguments")
+    pytest.raises(TypeError, client.with_lock(generator), "argument").match("needs a lock and a function")
     pytest.raises(TypeError, client.with_lock(lambda: None)(int)).match("name of a lock")
     pytest.raises(ValueError, client.with_lock(lambda: Lock("a", once="v"))(int)).match("to with_lock itself")
     decorate = client.with_lock("a", once=lambda: "v")

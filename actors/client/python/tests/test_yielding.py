@@ -1,4 +1,4 @@
-"""Jobs that give their unused locks back while they wait (N15)."""
+"""Jobs that yield their unused locks while they wait (N15)."""
 
 import asyncio
 import logging
