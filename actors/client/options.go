@@ -107,6 +107,7 @@ func MaxQueue(n uint32) Option {
 // default a lease lasts as long as its session; see the TTL of a [Job].
 //
 // If a job has several Locks, d counts from when it holds them all, so waiting does not use it up.
+// Until then, the client renews the lease at least every d/2.
 func ExpireAfter(d time.Duration) Option {
 	return func(o *acquireOptions) { o.expireAfter = d }
 }
