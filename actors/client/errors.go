@@ -23,8 +23,9 @@ var (
 	// session that encloses the call does. Locks are not reentrant, and a shared lease cannot be
 	// upgraded. See [Session.Acquire].
 	ErrAlreadyHeld = errors.New("already held")
-	// ErrDeadlock means that the session is a deadlock victim and its leases are revoked. Release
-	// them and start over. An [AcquireError] names the cycle.
+	// ErrDeadlock means that the session is a deadlock victim and its leases are revoked. In the work
+	// of a job, return the error. Otherwise release them and start over. An [AcquireError] names
+	// the cycle.
 	ErrDeadlock = errors.New("deadlock victim")
 	// ErrLeaseLost means that a lease has ended or is about to end, although it was not released.
 	// If the lease expired, the message says why it was not extended. Otherwise the error also

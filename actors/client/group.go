@@ -140,7 +140,7 @@ func (g *Group) add(l *Lease) error {
 
 // Abandon is for work that cannot start after all. It cancels the group's context, and releases
 // every lease without leaving a minimum hold (see [MinHold]) or recording the value of [Once]. It
-// joins the errors, which are as for [Lease.Release].
+// joins the errors, which are as for [Lease.Release]. The job still ends with the work's own error.
 func (g *Group) Abandon(ctx context.Context) error {
 	// Stop all leases before releasing any. Otherwise a slow release could let another lease
 	// expire, and that lease would be reported as lost.

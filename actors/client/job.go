@@ -99,8 +99,8 @@ func (c *Client) Run(ctx context.Context, job Job, work func(context.Context, *G
 }
 
 // WithLock is shorthand for [Client.Run] with one lock. It calls work at most once. ctx limits the
-// wait and the work together; to limit only the wait, or to name the job, use Run. If work releases
-// the lease, its context is canceled.
+// wait and the work together. Use Run to limit only the wait, to name the job, or to learn whether
+// [Once] has skipped it. If work releases the lease, its context is canceled.
 func (c *Client) WithLock(
 	ctx context.Context, lock string, work func(context.Context, *Lease) error, opts ...Option,
 ) error {

@@ -80,7 +80,7 @@ def test_stopped_tasks_never_overlap_and_clear_respects_once(api, client):
         return [len(tokens(table)) - len(written) for table, written in before.items()]
 
     assert clear() == [0, 0]
-    subprocess.run("lkactor once forget tables/orders 2025-01-02".split(), check=True)
+    subprocess.run("lkactor once forget tables/orders export-2025-01-02".split(), check=True)
     assert clear() == [PARTS, 0]
 
 
