@@ -114,6 +114,20 @@ func TestE3_EventsRepeatOnlyPartOfALargeSession(t *testing.T) {
 	}
 }
 
+func TestE3_LargeDeadlockIsCutOff(t *testing.T) {
+	s := &pb.SessionInfo{Name: strings.Repeat("x", 1024)}
+	e := &pb.Event{CycleSize: 100}
+	for range e.CycleSize {
+		e.Deadlocked = append(e.Deadlocked, s)
+		e.Cycle = append(e.Cycle, &pb.WaitEdge{Waiter: s, Lock: "L", Blocker: s})
+	}
+	got := DecodeLine(AppendLine(nil, e))
+	if len(got.Deadlocked) != 4 || len(got.Cycle) != 2 || got.CycleSize != 100 {
+		t.Errorf("got %d of %d sessions and %d edges, want 4 of 100 and 2",
+			len(got.Deadlocked), got.CycleSize, len(got.Cycle))
+	}
+}
+
 func FuzzHeadAgreesWithTheEvent(f *testing.F) {
 	f.Add("exports", "id", "lock", "other", int32(pb.EventType_EVENT_TYPE_GRANTED))
 	f.Add("", "id", "lock", "other", int32(pb.EventType_EVENT_TYPE_SESSION_OPENED))
