@@ -217,7 +217,7 @@ class Client:
         items = ["..." if callable(item) else item for item in (lock, *others)]
         first = replace(first_lock(items), latest=1 if callable(latest) else latest, once="..." if once else None)
         options(first, items)
-        return partial(decorate, new_block=new_block)
+        return partial(decorate, new_block)
 
     def acquire(
         self,

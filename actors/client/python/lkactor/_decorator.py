@@ -70,10 +70,10 @@ def lock_for_call(
     return replace(lock, latest=latest, once=value)
 
 
-def decorate(function: Callable[..., Any], new_block: Callable[..., Block[dict[str, Lease]]]) -> Callable[..., Any]:
+def decorate(new_block: Callable[..., Block[dict[str, Lease]]], function: Any = None) -> Callable[..., Any]:
     """Run each call in the block that new_block returns for its name and arguments."""
-    if not callable(function):
-        raise TypeError('with_lock needs a lock and a function; write @client.with_lock("name") above a def')
+    if not callable(function) or isinstance(function, (type, staticmethod)):
+        raise TypeError('with_lock needs a lock and a function; write @client.with_lock("name") directly above a def')
     inner = inspect.unwrap(function, stop=_may_be_task)  # another decorator may hide the task
     if _may_be_task(inner):
         raise TypeError(
@@ -118,7 +118,7 @@ def decorate(function: Callable[..., Any], new_block: Callable[..., Block[dict[s
 def _may_be_task(function: object) -> bool:
     # Frameworks turn a function into an object, and their workers call the function inside it.
     # Ordinary decorators return a routine, which includes any object that can serve as a method.
-    return not inspect.isroutine(function) and not isinstance(function, (partial, type))
+    return not inspect.isroutine(function) and not isinstance(function, partial)
 
 
 def _log_skip(error: AlreadyDoneError) -> None:

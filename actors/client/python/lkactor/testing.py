@@ -14,6 +14,7 @@ import os
 import re
 import shutil
 import subprocess
+import warnings
 from collections.abc import Iterator
 from typing import Any
 
@@ -96,6 +97,11 @@ def lkactor_server(monkeypatch: pytest.MonkeyPatch) -> Iterator[Server]:
     program = shutil.which("lkactor")
     if program is None:
         pytest.fail("the fixture lkactor_server needs the program lkactor on PATH", pytrace=False)
+    if multiprocessing.active_children():
+        warnings.warn(
+            "worker processes from before this test are running, and their clients may use another server; "
+            "start and close each process pool inside its test"
+        )
     _unset_variables(monkeypatch)
 
     command = [program, "serve", "--memory", "--listen", "127.0.0.1:0", "--log-level", "error"]

@@ -79,7 +79,7 @@ def test_skip_is_visible_by_default_and_its_advice_works(lkactor_server, setup, 
     code = f"""
         import logging, lkactor
         {setup}
-        job = lkactor.Client().with_lock("a", once=lambda: "-it's 100%")(int)
+        job = lkactor.Client().with_lock("a", once=lambda: "-it's 100%")(lambda: 0)
         assert [job(), job()] == [0, None]
     """
     with Job(code) as job:
@@ -98,7 +98,7 @@ def test_latest_is_computed_for_each_call_and_applies_to_the_first_lock(lkactor_
     assert [deploy(1), deploy(build=3)] == [1, 3]
     pytest.raises(lkactor.ReplacedError, deploy, 2)
     pytest.raises(ValueError, deploy, None).match("latest must be an integer")
-    pytest.raises(lkactor.ReplacedError, client.with_lock("b", latest=2)(int))
+    pytest.raises(lkactor.ReplacedError, client.with_lock("b", latest=2)(lambda: 0))
     assert client.read("a", "lkactor.latest") is None
 
 
@@ -129,7 +129,10 @@ def test_task_objects_are_refused_but_ordinary_decorators_stack(lkactor_server):
     task = functools.wraps(job)(Task())
     for function in task, functools.wraps(task)(lambda: task()):
         pytest.raises(TypeError, client.with_lock("a"), function).match("@task\n +@client.with_lock")
-    for decorator in functools.cache, functools.partial, staticmethod, client.with_lock("b"):
+    for other in Task, staticmethod(job), classmethod(job):
+        pytest.raises(TypeError, client.with_lock("a"), other).match("directly above a def")
+    pytest.raises(TypeError, client.with_lock(job)).match("needs a lock")
+    for decorator in functools.cache, functools.partial, client.with_lock("b"):
         assert client.with_lock("a")(decorator(job))()
 
 
@@ -146,7 +149,8 @@ def test_fixture_applies_to_a_process_pool(lkactor_server, method):
 
 def test_fixture_applies_to_a_client_that_is_passed_to_an_older_pool(request):
     with multiprocessing.get_context("spawn").Pool(1) as pool:
-        request.getfixturevalue("lkactor_server")
+        with pytest.warns(UserWarning, match="another server"):
+            request.getfixturevalue("lkactor_server")
         assert [pool.apply(token, [client, "a"]), token(client, "a")] == [1, 2]
 
 
@@ -169,8 +173,8 @@ def test_mistakes_are_refused(lkactor_server):
     pytest.raises(ValueError, client.with_lock, "a", latest=int, timeout=0).match("timeout=0")
     pytest.raises(TypeError, client.with_lock, 7).match("name of a lock")
     pytest.raises(TypeError, client.with_lock(generator), "argument").match("needs a lock and a function")
-    pytest.raises(TypeError, client.with_lock(lambda: None)(int)).match("name of a lock")
-    pytest.raises(ValueError, client.with_lock(lambda: Lock("a", once="v"))(int)).match("to with_lock itself")
+    pytest.raises(TypeError, client.with_lock(lambda: None)(lambda: 0)).match("name of a lock")
+    pytest.raises(ValueError, client.with_lock(lambda: Lock("a", once="v"))(lambda: 0)).match("to with_lock itself")
     decorate = client.with_lock("a", once=lambda: "v")
     for function in generator, async_generator:
         pytest.raises(TypeError, decorate, function).match("after its locks are released")
