@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/leasekeeper/lkactor/actors/internal/timing"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -44,12 +45,10 @@ func keepsOrder(job *Job) bool {
 	return job.KeepOrder || slices.ContainsFunc(job.Locks, func(c Claim) bool { return c.mayRefuse() || c.hasLatest })
 }
 
-// gather adds a lease for each claim to the empty group g. If it fails, the caller must abandon g.
+// gather adds a lease for each claim to the empty group g.
 func (ga *gatherer) gather(ctx context.Context, g *Group) error {
 	held := make([]*Lease, len(ga.claims))
 	isHeld := func(l *Lease) bool { return l != nil }
-	var renewals errgroup.Group
-	gathered := make(chan struct{})
 	for i := ga.first(); i >= 0; i = slices.Index(held, nil) {
 		a := &acquisition{Claim: ga.claims[i], wait: ga.wait, try: slices.ContainsFunc(held[i:], isHeld)}
 		mayYield := !ga.ordered && ga.yields < maxYields
@@ -68,11 +67,11 @@ func (ga *gatherer) gather(ctx context.Context, g *Group) error {
 		}
 		held[i] = l
 		if l != nil && l.ownTTL && slices.Contains(held, nil) {
-			renewals.Go(func() error { return l.renewUntil(ctx, gathered, a.expireAfter) })
+			stop := l.keepRenewing(a.expireAfter)
+			defer stop()
 		}
 	}
-	close(gathered)
-	return renewals.Wait()
+	return nil
 }
 
 // hasMinHold reports whether l, which may be nil, has a minimum hold, which a wait would use up.
@@ -120,23 +119,16 @@ func (ga *gatherer) yield(ctx context.Context, leases []*Lease) error {
 	return releases.Wait()
 }
 
-// renewUntil keeps the wait for other locks from using up a lease's ExpireAfter. It renews the
-// lease for ttl until gathered is closed, and then once more. It returns nil if the lease is
-// yielded or lost, because the group reports a loss.
-func (l *Lease) renewUntil(ctx context.Context, gathered <-chan struct{}, ttl time.Duration) error {
-	for last := false; !last; {
-		select {
-		case <-time.After(time.Until(l.Deadline()) / 2):
-		case <-gathered:
-			last = true
-		case <-l.ctx.Done():
-			return nil
+// keepRenewing keeps the wait for other locks from using up a lease's ExpireAfter. It renews the
+// lease for ttl until stop is called or the lease ends.
+func (l *Lease) keepRenewing(ttl time.Duration) (stop func()) {
+	ctx, stop := context.WithCancel(l.ctx)
+	go func() {
+		for timing.Sleep(ctx, min(ttl/4, maxKeepAliveInterval)) {
+			_ = l.Renew(ctx, ttl) // if that keeps failing, the lease expires and the job starts over
 		}
-		if err := l.Renew(ctx, ttl); err != nil && l.ctx.Err() == nil {
-			return err
-		}
-	}
-	return nil
+	}()
+	return stop
 }
 
 // yield releases a lease that has not been used. It fails if the lease was lost or revoked.

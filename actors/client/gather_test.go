@@ -74,10 +74,10 @@ func TestWaitForOtherLocksDoesNotUseUpExpireAfter(t *testing.T) {
 	for _, limit := range []time.Duration{500 * time.Millisecond, time.Minute} {
 		for _, keepOrder := range []bool{false, true} {
 			inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
-				acquire(t, open(t, c, "other"), "B", client.ExpireAfter(10*time.Second))
+				acquire(t, open(t, c, "other"), "B", client.ExpireAfter(30*time.Second))
 				locks := []client.Claim{client.Lock("A", client.ExpireAfter(limit)), client.Lock("B")}
 				hang := func(ctx context.Context, _ *client.Group) error {
-					wantBetween(t, "time for the work", elapsed(func() { <-ctx.Done() }), limit*9/10, limit)
+					wantBetween(t, "time for the work", elapsed(func() { <-ctx.Done() }), limit*2/3, limit)
 					return nil
 				}
 				result, err := c.Run(t.Context(), client.Job{Locks: locks, KeepOrder: keepOrder}, hang)
@@ -85,6 +85,21 @@ func TestWaitForOtherLocksDoesNotUseUpExpireAfter(t *testing.T) {
 				wantEqual(t, "attempts", result.Attempts, 1)
 			})
 		}
+	}
+}
+
+func TestJobWithExpireAfterStartsOrFailsAtAnyLatency(t *testing.T) {
+	for latency := 250 * time.Millisecond; latency < 600*time.Millisecond; latency += 20 * time.Millisecond {
+		inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
+			acquire(t, open(t, c, "other"), "B", client.ExpireAfter(time.Minute))
+			locks := []client.Claim{client.Lock("A", client.ExpireAfter(time.Second)), client.Lock("B")}
+			job := client.Job{Locks: locks, KeepOrder: true, Wait: time.Hour}
+			result, err := distant(t, engine, latency).Run(t.Context(), job, noWork)
+			wantAtMost(t, "attempts", result.Attempts, 3)
+			if !result.Started {
+				wantMessage(t, err, "raise ExpireAfter")
+			}
+		})
 	}
 }
 

@@ -80,7 +80,7 @@ type Result struct {
 //
 //   - [ErrLocked] if a lock was busy, and [NoWait], [MaxQueue] or a deadline ended the wait;
 //   - [context.DeadlineExceeded] if job.Wait or the deadline of ctx passed, or if the service keeps
-//     taking over half of job.TTL, or of an [ExpireAfter], to respond;
+//     taking over half of job.TTL, or a third of an [ExpireAfter], to respond;
 //   - [context.Canceled] if ctx was canceled;
 //   - [ErrReplaced] if a higher version of [Latest] is waiting or has had the lock;
 //   - [ErrRevoked] if an operator stopped the job;

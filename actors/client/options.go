@@ -106,8 +106,8 @@ func MaxQueue(n uint32) Option {
 // extends it. Use it to take the lock away from work that hangs. d is between 1 ms and 24 h. By
 // default a lease lasts as long as its session; see the TTL of a [Job].
 //
-// If a job has several Locks, d counts from when it holds them all, so waiting does not use it up.
-// Until then, the client renews the lease at least every d/2.
+// While a job waits for its other Locks, the client renews the lease every d/4 or 5 s, whichever is
+// less. So the work has d from the last of those renewals, however long the wait was.
 func ExpireAfter(d time.Duration) Option {
 	return func(o *acquireOptions) { o.expireAfter = d }
 }

@@ -129,21 +129,23 @@ func (r *runner) begin(ctx context.Context) (*Group, error) {
 	}
 }
 
-// checkLatency returns an error if the service responds so slowly that the job's leases are half
-// over by the time they arrive.
+// checkLatency returns an error if the service responds too slowly to extend the job's leases.
 func (r *runner) checkLatency() error {
-	shortest, setting := r.session.ttl, "the TTL"
+	latency := r.session.latency()
+	tooShort := func(setting string, d time.Duration) error {
+		return fmt.Errorf("%w: the service takes %v to respond, so leases of %v expire before they can be used; raise %s",
+			context.DeadlineExceeded, latency.Round(time.Millisecond), d, setting)
+	}
 	for _, c := range r.job.Locks {
-		if c.expireAfter > 0 && c.expireAfter < shortest {
-			shortest, setting = c.expireAfter, "ExpireAfter"
+		// It must cover two responses and the pause of keepRenewing.
+		if c.expireAfter > 0 && latency > c.expireAfter/3 {
+			return tooShort("ExpireAfter", c.expireAfter)
 		}
 	}
-	latency := r.session.latency()
-	if latency <= shortest/2 {
-		return nil
+	if latency > r.session.ttl/2 {
+		return tooShort("the TTL", r.session.ttl)
 	}
-	return fmt.Errorf("%w: the service takes %v to respond, so leases of %v expire before they can be used; raise %s",
-		context.DeadlineExceeded, latency.Round(time.Millisecond), shortest, setting)
+	return nil
 }
 
 // isExpiry reports whether err is the loss of a lease or session that was not meant to stop the
