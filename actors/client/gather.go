@@ -125,7 +125,8 @@ func (l *Lease) keepRenewing(ttl time.Duration) (stop func()) {
 	ctx, stop := context.WithCancel(l.ctx)
 	go func() {
 		for timing.Sleep(ctx, min(ttl/4, maxKeepAliveInterval)) {
-			_ = l.Renew(ctx, ttl) // if that keeps failing, the lease expires and the job starts over
+			// The work needs the time from a renewal in progress, so stop does not cancel it.
+			_ = l.Renew(l.ctx, ttl) // the group reports the expiry if it keeps failing
 		}
 	}()
 	return stop

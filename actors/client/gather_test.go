@@ -88,6 +88,18 @@ func TestWaitForOtherLocksDoesNotUseUpExpireAfter(t *testing.T) {
 	}
 }
 
+func TestRenewalInProgressStillCountsForTheWork(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
+		acquire(t, open(t, c, "other"), "B", client.ExpireAfter(time.Second))
+		spy.next("renew", loseRequest)
+		locks := []client.Claim{client.Lock("A", client.ExpireAfter(3*time.Second)), client.Lock("B")}
+		check(t, run(t.Context(), spy.client, locks, func(context.Context, *client.Group) error {
+			time.Sleep(2 * time.Second)
+			return nil
+		}))
+	})
+}
+
 func TestJobWithExpireAfterStartsOrFailsAtAnyLatency(t *testing.T) {
 	for latency := 250 * time.Millisecond; latency < 600*time.Millisecond; latency += 20 * time.Millisecond {
 		inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
