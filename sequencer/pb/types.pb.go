@@ -1363,7 +1363,7 @@ type Event struct {
 	HolderCount uint32 `protobuf:"varint,24,opt,name=holder_count,json=holderCount,proto3" json:"holder_count,omitempty"`
 	WaiterCount uint32 `protobuf:"varint,25,opt,name=waiter_count,json=waiterCount,proto3" json:"waiter_count,omitempty"`
 	// For a deadlock: the session and lock of the acquire that closed it, the number of deadlocked
-	// sessions, and the youngest 100 of them, with no metadata but their hosts.
+	// sessions, and about 4 KiB of them, with no metadata but their hosts.
 	ClosedBy   *Event         `protobuf:"bytes,26,opt,name=closed_by,json=closedBy,proto3" json:"closed_by,omitempty"`
 	CycleSize  uint32         `protobuf:"varint,27,opt,name=cycle_size,json=cycleSize,proto3" json:"cycle_size,omitempty"`
 	Deadlocked []*SessionInfo `protobuf:"bytes,28,rep,name=deadlocked,proto3" json:"deadlocked,omitempty"`
