@@ -61,7 +61,7 @@ func (f *lockFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&f.reason, "reason", "", "`TEXT` to show to others who want the locks")
 	flags.StringArrayVar(&f.meta, "meta", nil, "session metadata as `KEY=VALUE` (repeatable)")
 	flags.BoolVarP(&f.verbose, "verbose", "v", false,
-		"name the holder after 3s of waiting, and\nreport a skipped job\n(default: on a terminal, or if CI is set)")
+		"name the holder after 3s of waiting\n(default: on a terminal, or if CI is set)")
 	f.conn.AddFlags(flags)
 }
 

@@ -42,7 +42,8 @@ func (v *version) Set(text string) error {
 func (s *skipFlags) add(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.Var(&s.latest, "latest", "skip the command if a higher `VERSION` is\nwaiting or has had the lock")
-	flags.StringVar(&s.once, "once", "", "skip the command if it has already\nsucceeded for `VALUE`, such as a date")
+	flags.StringVar(&s.once, "once", "",
+		"skip the command if it has already\nsucceeded for `VALUE`, such as a date;\n--verbose reports a skip")
 	cmd.SetFlagErrorFunc(func(_ *cobra.Command, err error) error {
 		if missing, ok := errors.AsType[*pflag.ValueRequiredError](err); ok && missing.GetFlag().Name == "latest" {
 			return fmt.Errorf("%w: %w", err, errVersion)
