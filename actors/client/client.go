@@ -173,23 +173,6 @@ func (c *Client) Read(ctx context.Context, lock, key string) (value string, ok b
 	return value, value != "", err
 }
 
-// recordTimeout limits the attempts of MarkDone.
-const recordTimeout = 30 * time.Second
-
-// MarkDone records that the work under a lock has succeeded for a value of [Once]. [Client.Run]
-// does that itself, unless the lease was lost. MarkDone is fenced like [Client.Write], but is
-// retried for up to 30 s. Every error matches [ErrNotRecorded].
-func (c *Client) MarkDone(ctx context.Context, lock, value string, token Token) error {
-	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
-	defer cancel()
-	req := &pb.MarkDoneRequest{Lock: lock, Once: value, Token: int64(token)}
-	_, err := c.do(ctx, "mark done", lock, &pb.Request{Op: &pb.Request_MarkDone{MarkDone: req}})
-	if err != nil {
-		return notRecorded(value, err)
-	}
-	return nil
-}
-
 // Revoke prevents a lease from being extended, so that its holder stops before the next one starts.
 // With force the lease ends now, and only fencing protects the data. Revoke returns the lease, or
 // nil if it has ended.

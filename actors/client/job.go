@@ -87,6 +87,9 @@ type Result struct {
 //   - [ErrAlreadyHeld] if ctx is that of another job's work, and that job holds the lock;
 //   - [ErrInvalidArgument], [ErrClosed] or a rejection by the service, as for any call.
 //
+// If ctx carries an OpenTelemetry span, Run adds a child span named "lkactor.wait", which lasts
+// until the work begins. The work's context still has the caller's span.
+//
 // Each call has its own session, so the service cannot detect a deadlock between nested calls. Name
 // all locks in one job instead, or use [Group.Acquire].
 func (c *Client) Run(ctx context.Context, job Job, work func(context.Context, *Group) error) (Result, error) {

@@ -46,6 +46,7 @@ type Lease struct {
 	lost     error
 	timedOut bool // it is lost because it was not extended in time (N7)
 	released bool // it has been released, abandoned or yielded
+	kept     bool // see keepUntilClose
 }
 
 // localDeadline returns the deadline of l on the local clock. The service does not expire l before
@@ -224,6 +225,10 @@ func (l *Lease) releaseEarly(ctx context.Context, skipMinHold bool) error {
 func (l *Lease) release(ctx context.Context, skipMinHold bool) error {
 	s := l.session
 	s.mu.Lock()
+	if l.kept {
+		s.mu.Unlock()
+		return nil
+	}
 	l.checkExpiry()
 	l.leaveGroup()
 	l.stop(errReleased)
@@ -267,7 +272,7 @@ func (l *Lease) Expire() {
 }
 
 // onTimer cancels the lease's context shortly before the deadline and releases the lease at the
-// deadline (step 7). If the deadline has moved, it only resets the timer.
+// deadline, unless it is kept (step 7). If the deadline has moved, it only resets the timer.
 func (l *Lease) onTimer() {
 	s := l.session
 	s.mu.Lock()
@@ -281,7 +286,7 @@ func (l *Lease) onTimer() {
 		l.timer.Reset(left - l.margin)
 	case left > 0:
 		l.timer.Reset(left)
-	default:
+	case !l.kept:
 		l.remove()
 		req := l.queueRelease(false)
 		s.cleanUpInBackground(req)

@@ -61,7 +61,9 @@ func (r *runner) run(ctx context.Context) (err error) {
 
 	var interruption error // the deadlock that has left the work unfinished
 	for {
+		endSpan := traceWait(ctx, &r.job)
 		g, err := r.begin(ctx)
+		endSpan(err)
 		if errors.Is(err, errDone) {
 			r.result.Skipped = true
 			return nil
@@ -236,19 +238,20 @@ func (r *runner) perform(g *Group) (victim bool, err error) {
 // record records the value of [Once], if the job has one and has lost no lease.
 func (r *runner) record(g *Group) error {
 	interrupted := g.ctx.Err() != nil
-	intact := g.endWork()
 	leases := g.Leases()
 	i := slices.IndexFunc(leases, func(l *Lease) bool { return l.once != "" })
-	if !intact || i < 0 {
+	if i >= 0 {
+		leases[i].keepUntilClose() // before the check, because the process may stall right after it
+	}
+	intact := g.endWork()
+	switch {
+	case !intact || i < 0:
 		return nil
-	}
-	l := leases[i]
-	if interrupted {
+	case interrupted:
 		// Work that shuts down gracefully often reports success without being complete.
-		return notRecorded(l.once, errors.New("it had been told to stop, and may be incomplete"))
+		return notRecorded(leases[i].once, errors.New("it had been told to stop, and may be incomplete"))
 	}
-	// Stopping a job does not undo its work, so its context does not apply.
-	return r.client.MarkDone(context.Background(), l.Lock(), l.once, l.Token())
+	return leases[i].MarkDone()
 }
 
 // pauseAsVictim waits after a deadlock, for longer each time.

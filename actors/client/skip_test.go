@@ -315,6 +315,74 @@ func TestExpiryAfterTheWorkIsNoLoss(t *testing.T) {
 	})
 }
 
+// During an outage, the service keeps a lease beyond the deadline that its client has computed.
+func TestLockIsHeldUntilTheValueIsRecorded(t *testing.T) {
+	for name, whenLost := range map[string]func(*client.Group){
+		"timer":   func(*client.Group) {},
+		"release": func(g *client.Group) { _ = g.Lease("a").Release(context.Background()) },
+		"abandon": func(g *client.Group) { _ = g.Abandon(context.Background()) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, engine *actors.Engine, direct *client.Client) {
+				end := time.Now().Add(defaultTTL + 5*time.Second)
+				c := intercept(t, engine, func(req *pb.Request, forward func() *pb.Response) *pb.Response {
+					inOutage := time.Now().Before(end)
+					if inOutage && req.GetMarkDone() != nil {
+						return nil
+					}
+					resp := forward()
+					if inOutage && req.GetKeepAlive() != nil {
+						return nil
+					}
+					return resp
+				})
+				g, finish := startWork(t, c, once("v"))
+				context.AfterFunc(g.Context(), func() { whenLost(g) })
+				successor := startJob(t.Context(), direct, once("v"))
+				check(t, finish())
+				wantEqual(t, "successor", <-successor, "skipped")
+				wantLock(t, direct, "a", "")
+			})
+		})
+	}
+}
+
+func TestJobThatHasLostALeaseRecordsNothing(t *testing.T) {
+	revoked := func(lock string, force bool) func(*testing.T, *client.Client, *client.Group) {
+		return func(t *testing.T, c *client.Client, g *client.Group) {
+			revoke(t, c, g.Lease(lock), force)
+			<-g.Context().Done()
+		}
+	}
+	for name, lose := range map[string]func(*testing.T, *client.Client, *client.Group){
+		"revoked":               revoked("a", false),
+		"revoked by force":      revoked("a", true),
+		"another lease revoked": revoked("b", false),
+		"another lease expired": func(_ *testing.T, _ *client.Client, g *client.Group) { g.Lease("b").Expire() },
+		"timer is late":         func(_ *testing.T, _ *client.Client, g *client.Group) { g.Session().Stall(defaultTTL) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+				g, finish := startWork(t, c, once("v"), client.Lock("b"))
+				lose(t, c, g)
+				err := finish()
+				wantError(t, err, client.ErrLeaseLost)
+				wantOtherError(t, err, client.ErrNotRecorded)
+				wantEqual(t, "successor", outcome(t.Context(), c, once("v")), "ran")
+			})
+		})
+	}
+}
+
+func TestWorkThatIgnoresAnExpiryDoesNotKeepTheLockOfOnce(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		g, finish := startWork(t, c, once("v"))
+		g.Lease("a").Expire()
+		wantEqual(t, "successor", outcome(timeout(t, time.Minute), c, once("v")), "ran")
+		wantError(t, finish(), client.ErrLeaseLost)
+	})
+}
+
 func TestSkippedJobReplacesNone(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		wantEqual(t, "first job", outcome(t.Context(), c, once("v")), "ran")

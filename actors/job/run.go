@@ -1,6 +1,7 @@
 package job
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -37,6 +38,9 @@ const (
 // ends the job without asking the supervisor, so the parent gets a result. If the supervisor
 // escalates, its own supervisor must restart or stop it: resuming it leaves the job suspended.
 func Run(c *client.Client, t Task) actor.Producer {
+	if t.Context == nil {
+		t.Context = context.Background()
+	}
 	t.Locks = slices.Clone(t.Locks)
 	t.Metadata = maps.Clone(t.Metadata)
 	return func() actor.Actor { return &jobActor{client: c, task: t} }

@@ -13,6 +13,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/internal/timing"
 )
 
 // stopGrace is how long the work may take to stop before it is reported.
@@ -43,7 +44,7 @@ type worker struct {
 
 // start starts the goroutine. It sends returned at the end, unless the worker has been stopped.
 func (w *worker) start() {
-	ctx, cancel := context.WithCancel(context.Background())
+	ctx, cancel := context.WithCancel(w.task.Context)
 	w.cancel = cancel
 	w.stopped = make(chan struct{})
 	w.done = make(chan struct{})
@@ -135,7 +136,7 @@ func (w *worker) work(ctx context.Context, g *client.Group) error {
 	defer close(ended)
 	disarm := context.AfterFunc(stopping, func() {
 		cause := context.Cause(stopping)
-		if isRelease(cause) {
+		if isRelease(cause) && w.task.Context.Err() == nil {
 			return // the work has abandoned its group, so it keeps no lock
 		}
 		select {
@@ -152,8 +153,8 @@ func (w *worker) work(ctx context.Context, g *client.Group) error {
 	return w.runChild(ctx, g, stopping.Done(), func() { markStopping(errActorStopping) })
 }
 
-// isRelease reports whether cause is that of a group that has been abandoned. No other cause wraps
-// context.Canceled, and a job that is stopped has that error itself.
+// isRelease reports whether cause is that of a group that has been abandoned. No other cause of the
+// client wraps context.Canceled, and a job that is stopped has that error itself.
 func isRelease(cause error) bool { return errors.Is(errors.Unwrap(cause), context.Canceled) }
 
 func (w *worker) logStillRunning(g *client.Group, cause error) {
@@ -198,6 +199,9 @@ func (w *worker) runChild(ctx context.Context, g *client.Group, stopping <-chan 
 	}
 	if c.completed {
 		return nil
+	}
+	if w.task.Context.Err() != nil {
+		return timing.ContextError(w.task.Context)
 	}
 	return context.Cause(ctx)
 }

@@ -89,6 +89,13 @@ def test_once_repeats_only_failures(server, client):
     assert not client.get_lock("a").locked
 
 
+@pytest.mark.parametrize("lost", ["a", "b"])
+def test_a_job_that_has_lost_a_lease_records_nothing(client, lost):
+    with pytest.raises(lkactor.LeaseLostError), client.lock_all([lkactor.Lock("a", once="v"), "b"]) as leases:
+        leases[lost].lost.set()
+    assert outcome(client, once="v") == "ran"
+
+
 def test_once_keeps_the_last_thousand_values(client):
     values = [f"{i:064}" for i in range(1001)]
     client.write("a", "lkactor.once", "\n".join(values[:-1]), token(client, "a"))

@@ -156,7 +156,7 @@ func (h *harness) run(f *lockFlags, command func(*heldLocks) guard.Result) error
 	outcome, err := f.withLocks(h.t.Context(), h.client, f.ttl, io.Discard, func(locks *heldLocks) error {
 		held = locks
 		result = command(held)
-		return held.conclude(h.client, &f.skip, result)
+		return held.conclude(&f.skip, result)
 	})
 	if !outcome.Started {
 		return err

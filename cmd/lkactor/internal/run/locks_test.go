@@ -4,6 +4,7 @@ package run
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -272,6 +273,34 @@ func TestOnceAfterGivingUpIsRecordedOnlyIfTheCommandSucceededInTime(t *testing.T
 				}))
 				wantEqual(t, "repeated", repeated, test.repeated)
 			})
+		})
+	}
+}
+
+// The record takes longer than the lease has left, whether or not run has given the lease up.
+func TestLockIsHeldUntilOnceIsRecorded(t *testing.T) {
+	for _, gaveUp := range []bool{false, true} {
+		inBubble(t, func(t *testing.T, h *harness) {
+			f := h.flags("--lock L")
+			f.skip = skipFlags{lock: "L", once: "v"}
+			direct := h.client
+			h.client = h.dropping(func(req *pb.Request) bool {
+				return req.GetMarkDone() != nil && h.elapsed() < 25*time.Second
+			})
+			successor := make(chan error, 1)
+			check(t, h.run(f, func(held *heldLocks) guard.Result {
+				go func() {
+					successor <- direct.WithLock(t.Context(), "L", func(context.Context, *client.Lease) error {
+						return errors.New("the work ran twice")
+					}, client.Once("v"))
+				}()
+				if gaveUp {
+					held.gaveUp = true
+					held.expire()
+				}
+				return guard.Result{}
+			}))
+			check(t, <-successor)
 		})
 	}
 }

@@ -16,7 +16,7 @@ var errCommandFailed = errors.New("the command failed")
 
 // conclude returns the error of the work, given how its command has ended. The locks are still
 // held.
-func (h *heldLocks) conclude(c *client.Client, skip *skipFlags, result guard.Result) error {
+func (h *heldLocks) conclude(skip *skipFlags, result guard.Result) error {
 	switch {
 	case result.Lost || result.Late:
 		h.expire()
@@ -30,7 +30,7 @@ func (h *heldLocks) conclude(c *client.Client, skip *skipFlags, result guard.Res
 			"it had been told to stop, and may be incomplete", skip.once, client.ErrNotRecorded)
 	case h.gaveUp:
 		// The client takes the lease for lost, but the command ended before the guard had to stop it.
-		return c.MarkDone(context.Background(), skip.lock, skip.once, h.group.Lease(skip.lock).Token())
+		return h.group.Lease(skip.lock).MarkDone()
 	}
 	return nil
 }

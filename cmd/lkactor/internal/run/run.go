@@ -163,7 +163,7 @@ func (r *runFlags) runJob(
 			h.abandon()
 			return cmp.Or(err, errCommandFailed)
 		}
-		return h.conclude(c, &r.skip, result)
+		return h.conclude(&r.skip, result)
 	})
 	reportsSkip := r.verbose || r.skip.latest != 0 // no version is dropped in silence
 	if outcome.Skipped && reportsSkip {

@@ -1,0 +1,43 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// recordTimeout limits the attempts to record the value of [Once].
+const recordTimeout = 30 * time.Second
+
+// MarkDone records that the work has succeeded for the lease's value of [Once]. [Client.Run] does
+// that itself, unless a lease was lost. MarkDone is for work that has called [Lease.Expire], and
+// has then succeeded before the deadline after all. That work must return right afterwards.
+//
+// MarkDone is fenced like [Client.Write], but is retried for up to 30 s. It has no context, because
+// stopping a job does not undo its work. Every error matches [ErrNotRecorded].
+//
+// Unstable: it is exported for the lkactor command, and any release may change it.
+func (l *Lease) MarkDone() error {
+	l.keepUntilClose()
+	ctx, cancel := context.WithTimeout(context.Background(), recordTimeout)
+	defer cancel()
+	req := &pb.MarkDoneRequest{Lock: l.Lock(), Once: l.once, Token: l.granted.Token}
+	_, err := l.session.client.do(ctx, "mark done", l.Lock(), &pb.Request{Op: &pb.Request_MarkDone{MarkDone: req}})
+	if err != nil {
+		return notRecorded(l.once, err)
+	}
+	return nil
+}
+
+// keepUntilClose prevents any release of the lease, even at its deadline, so that its lock passes
+// on only when the job closes its session.
+//
+// The record must reach the service before the next job is granted the lock (N14). An outage can
+// delay it beyond the local deadline, while the service still has the lease. A release would then
+// race with the record, and the next job would repeat the work if the release won.
+func (l *Lease) keepUntilClose() {
+	l.session.mu.Lock()
+	defer l.session.mu.Unlock()
+	l.kept = true
+}

@@ -1,0 +1,92 @@
+package job_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/asynkron/protoactor-go/actor"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/job"
+)
+
+// errShutdown wraps context.Canceled, as the cause of a released lease does.
+var errShutdown = fmt.Errorf("shutdown: %w", context.Canceled)
+
+func TestWorkGetsTheValuesOfTheTaskContext(t *testing.T) {
+	type key struct{}
+	inBubble(t, func(t *testing.T, h *harness) {
+		ctx := context.WithValue(t.Context(), key{}, "trace")
+		p := h.newParent()
+		p.run(job.Task{Context: ctx, Locks: claims("L"), Func: func(ctx context.Context, _ *client.Group) error {
+			wantEqual(t, "value", ctx.Value(key{}), "trace")
+			return nil
+		}})
+		check(t, p.result())
+	})
+}
+
+func TestCancelingTheTaskContextStopsTheJob(t *testing.T) {
+	function := job.Task{Name: "a", Locks: claims("L"), Func: func(ctx context.Context, _ *client.Group) error {
+		return sleep(ctx, time.Hour)
+	}}
+	for name, test := range map[string]struct {
+		task          job.Task
+		started       bool
+		before, after string // the state of the lock
+	}{
+		"waiting":  {function, false, "other <a", "other"},
+		"function": {function, true, "a", ""},
+		"actor":    {actorTask(actor.PropsFromFunc(idle)), true, "a", ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, h *harness) {
+				if !test.started {
+					h.hold("other", "L")
+				}
+				ctx, cancel := context.WithCancelCause(t.Context())
+				test.task.Context = ctx
+				p := h.newParent()
+				p.run(test.task)
+				h.wantLock("L", test.before)
+
+				cancel(errShutdown)
+				done := p.done()
+				wantError(t, done.Err, errShutdown)
+				wantEqual(t, "started", done.Started, test.started)
+				h.wantLock("L", test.after)
+			})
+		})
+	}
+}
+
+func TestActorThatTimesOutReportsTheDeadlineAndItsCause(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		ctx, cancel := context.WithTimeoutCause(t.Context(), time.Minute, errShutdown)
+		defer cancel()
+		task := actorTask(actor.PropsFromFunc(idle))
+		task.Context = ctx
+		p := h.newParent()
+		p.run(task)
+		err := p.result()
+		wantError(t, err, context.DeadlineExceeded)
+		wantError(t, err, errShutdown)
+	})
+}
+
+func TestWorkThatIgnoresTheTaskContextIsReported(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		ctx, cancel := context.WithCancelCause(t.Context())
+		task := job.Task{Context: ctx, Func: func(context.Context, *client.Group) error {
+			cancel(errShutdown)
+			time.Sleep(time.Minute)
+			return nil
+		}}
+		system, log := newLoggingSystem()
+		system.Root.Spawn(actor.PropsFromProducer(job.Run(h.Client, task)))
+		time.Sleep(2 * time.Minute)
+		wantEqual(t, "warnings", count(log, `a job is still running.* cause="shutdown`), 1)
+	})
+}
