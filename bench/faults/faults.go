@@ -47,11 +47,13 @@ var faults = []fault{
 	{name: "replace a member", apply: (*testbed).replace},
 	{name: "isolate all members", apply: (*testbed).isolateAll, firstLength: 2 * time.Second, outage: true},
 	{name: "kill all members", apply: (*testbed).killAll, outage: true},
+	{name: "long outage", apply: (*testbed).killAllWhileRecording, outage: true},
 }
 
 // A testbed is a cluster whose processes, network and disks can fail.
 type testbed struct {
 	*harness.Cluster
+	binary  string
 	network *network
 	history *history
 	down    []*harness.Member // stopped by the current fault; any other exit is a crash
@@ -63,7 +65,7 @@ func newTestbed(ctx context.Context, binary string) (_ *testbed, err error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &testbed{Cluster: cluster, network: newNetwork(), history: newHistory()}
+	t := &testbed{Cluster: cluster, binary: binary, network: newNetwork(), history: newHistory()}
 	defer func() {
 		if err != nil {
 			t.close()

@@ -28,6 +28,7 @@ var (
 	errOverlap         = errors.New("holders overlap")
 	errTokenOrder      = errors.New("tokens out of order")
 	errLost            = errors.New("default-TTL job lost despite a quorum")
+	errRepeated        = errors.New("work with once repeated without an error")
 	errUnexpected      = errors.New("unexpected error")
 )
 
@@ -69,7 +70,7 @@ func newHistory() *history {
 		progress:   make(map[string]time.Duration),
 		counts:     make(map[string]int),
 	}
-	for _, kind := range []error{errNotLinearizable, errOverlap, errTokenOrder, errLost, errUnexpected} {
+	for _, kind := range []error{errNotLinearizable, errOverlap, errTokenOrder, errLost, errRepeated, errUnexpected} {
 		h.counts["violations: "+kind.Error()] = 0
 	}
 	return h
