@@ -130,7 +130,8 @@ func TestGuidesQuoteNoBareRuleNumbers(t *testing.T) {
 
 func TestDeploymentsUseTheTokenFloorAuto(t *testing.T) {
 	flag := regexp.MustCompile(`(--token-floor|LKACTOR_TOKEN_FLOOR)\W+auto`)
-	for _, name := range []string{"Containerfile", "cluster.yaml", "lkactor.service", "restore.yaml"} {
+	names := []string{"Containerfile", "cluster/cluster.yaml", "lkactor.service", "restore.yaml", "single/server.yaml"}
+	for _, name := range names {
 		if !flag.MatchString(read(t, "docs/deploy/"+name)) {
 			t.Errorf("%s does not set --token-floor auto", name)
 		}

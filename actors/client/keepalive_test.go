@@ -185,3 +185,26 @@ func TestKeepAliveEndsOnlyTheMissingLease(t *testing.T) {
 		check(t, s.Close()) // the lease has reported its loss
 	})
 }
+
+// docs/guides/kubernetes.md lists these outages. The worst one begins just before a keepalive.
+func TestLeaseSurvivesOutage(t *testing.T) {
+	for _, test := range []struct {
+		ttl, outage time.Duration
+		survives    bool
+	}{
+		{defaultTTL, 9 * time.Second, true},
+		{defaultTTL, 10 * time.Second, false},
+		{2 * time.Minute, 114 * time.Second, true},
+		{2 * time.Minute, 115 * time.Second, false},
+	} {
+		withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
+			l := acquire(t, open(t, spy.client, "a", client.SessionTTL(test.ttl)), "L")
+			time.Sleep(5*time.Second - time.Millisecond)
+			spy.on("keep_alive", failWith(io.EOF))
+			time.Sleep(test.outage)
+			spy.on("keep_alive", nil)
+			time.Sleep(test.ttl)
+			wantEqual(t, fmt.Sprint("survives ", test.outage), l.Context().Err() == nil, test.survives)
+		})
+	}
+}

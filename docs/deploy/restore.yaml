@@ -1,9 +1,9 @@
-# Restores a backup into a new volume for the first member. It is not part of the Kustomize base;
-# see "Restore a backup" in docs/guides/kubernetes.md.
+# Restores a backup into a new volume for a single server or the first member. No kustomization
+# includes it; see "Restore a backup" in docs/guides/kubernetes.md.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
-  # The StatefulSet adopts a claim of this name. Keep it like the template in cluster.yaml.
+  # The StatefulSet adopts a claim of this name. Keep it like its volumeClaimTemplates.
   name: data-lkactor-0
   labels:
     app.kubernetes.io/name: lkactor

@@ -325,6 +325,7 @@ func (k *kubelet) startLogged(command string) *process {
 }
 
 // syncRecords derives DNS records from the ready endpoints of headless Services, as CoreDNS does.
+// There is no kube-proxy, so the name of any other Service resolves to its endpoint.
 func (k *kubelet) syncRecords() {
 	var list struct {
 		Items []struct {
@@ -336,15 +337,20 @@ func (k *kubelet) syncRecords() {
 			}
 		}
 	}
-	if !k.get("/apis/discovery.k8s.io/v1/endpointslices?labelSelector=service.kubernetes.io/headless", &list) {
+	if !k.get("/apis/discovery.k8s.io/v1/namespaces/lkactor/endpointslices", &list) {
 		return
 	}
 	records := map[string]netip.Addr{}
 	for _, slice := range list.Items {
 		service := slice.Metadata.Labels["kubernetes.io/service-name"] + "." + slice.Metadata.Namespace
+		_, headless := slice.Metadata.Labels["service.kubernetes.io/headless"]
 		for _, e := range slice.Endpoints {
+			name := service + ".svc.cluster.local."
+			if headless {
+				name = e.Hostname + "." + name
+			}
 			if e.Conditions.Ready {
-				records[e.Hostname+"."+service+".svc.cluster.local."] = e.Addresses[0]
+				records[name] = e.Addresses[0]
 			}
 		}
 	}

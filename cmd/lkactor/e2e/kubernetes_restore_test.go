@@ -4,13 +4,12 @@ package e2e
 
 import "strings"
 
-// checkRestoreAndSingleServer continues TestKubernetes with the last blocks of the document. The
-// last job had the given token.
-func checkRestoreAndSingleServer(k *kubelet, blocks []string, asAdmin, runJob string, token int64) {
+// checkRestore continues TestKubernetes with the last blocks of the document. The last job had the
+// given token.
+func checkRestore(k *kubelet, blocks []string, asAdmin, runJob string, token int64) {
 	stopMembers := blocks[0]
 	restore := blocks[1]
 	addMembers := blocks[2]
-	singleServer := blocks[3]
 	nextJob := func(name string) {
 		script := strings.ReplaceAll(runJob, "export-now", name)
 		k.complete(k.startScript(script))
@@ -26,9 +25,4 @@ func checkRestoreAndSingleServer(k *kubelet, blocks []string, asAdmin, runJob st
 	k.await(asAdmin+"lkactor cluster status", `^NAME.*\n(\S+ +\S+ +(leader|follower).*\n){3}$`)
 	k.run(asAdmin+"lkactor locks kept", 0, `\nkept +min-hold`)
 	nextJob("after-restore")
-
-	k.complete(k.startScript(stopMembers))
-	k.complete(k.startScript(singleServer))
-	k.await(asAdmin+"lkactor cluster status", "standalone")
-	nextJob("single-server")
 }

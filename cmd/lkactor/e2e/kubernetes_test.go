@@ -37,22 +37,26 @@ func TestKubernetes(t *testing.T) {
 	}
 	k := startControlPlane(t)
 	blocks := codeBlocks(t, "docs/guides/kubernetes.md", "sh")
-	if len(blocks) != 13 {
-		t.Fatalf("the document has %d command blocks, want 13", len(blocks))
+	if len(blocks) != 14 {
+		t.Fatalf("the document has %d command blocks, want 14", len(blocks))
 	}
-	createSecrets := blocks[1]
-	apply := blocks[2]
-	runJob := blocks[3]
+	runJob := blocks[2]
 	addUser := blocks[5]
 	showStatus := strings.Replace(blocks[4], "localhost:7411", podEndpoint("lkactor-0"), 1)
 	// The status fails while a member is missing, so it must not precede the steps that add one.
 	asAdmin := strings.Replace(showStatus, "lkactor cluster status\n", "", 1)
-	restart := blocks[6]
-	deleteVolume := blocks[7]
-	replace := blocks[8]
+	// The namespace is left over from the single server.
+	createSecrets := strings.Replace(blocks[6], "kubectl create namespace lkactor\n", "", 1)
+	apply := blocks[7]
+	restart := blocks[8]
+	deleteVolume := blocks[9]
+	replace := blocks[10]
 
+	token := checkSingleServer(k, blocks[1:5])
+
+	k.dnsReady.Store(false)
 	k.run(createSecrets, 0, "")
-	checkValidation(k)
+	checkValidation(k, "cluster", 4)
 	checkAntiAffinity(k)
 
 	applying := k.startScript(apply)
@@ -72,7 +76,7 @@ func TestKubernetes(t *testing.T) {
 	stopLoad := startLoad(t, config, 4)
 	defer stopLoad()
 	k.complete(k.startScript(runJob))
-	token := checkJobOutput(k, "export-now", 1)
+	token = checkJobOutput(k, "export-now", token)
 	k.complete(k.startScript(asAdmin + "lkactor once list exports/daily | grep -x export-now"))
 
 	k.complete(k.startScript(asAdmin + addUser +
@@ -100,13 +104,48 @@ func TestKubernetes(t *testing.T) {
 	}
 
 	stopLoad()
-	checkRestoreAndSingleServer(k, blocks[9:], asAdmin, runJob, token+1)
+	checkRestore(k, blocks[11:], asAdmin, runJob, token+1)
+}
+
+// checkSingleServer follows the blocks about the single server, and then deletes everything but the
+// namespace. It returns the token of the example job.
+func checkSingleServer(k *kubelet, blocks []string) int64 {
+	start := blocks[0]
+	runJob := strings.ReplaceAll(blocks[1], "export-now", "export-single")
+	restart := blocks[2]
+	showStatus := strings.Replace(blocks[3], "localhost:7411", "lkactor.lkactor.svc:7411", 1)
+	asAdmin := strings.Replace(showStatus, "lkactor cluster status\n", "", 1)
+
+	k.syncRecords()
+	k.dnsReady.Store(true)
+	k.complete(k.startScript(start))
+	k.complete(k.startScript(runJob))
+	token := checkJobOutput(k, "export-single", 1)
+	k.run(showStatus, 0, "standalone")
+
+	job := k.startScript(asAdmin +
+		"lkactor run --lock kept --ttl 2m -- sh -c 'echo started; until test -e restarted; do sleep 0.1; done'")
+	job.await("started")
+	before := k.started
+	k.complete(k.startScript(restart))
+	if n := k.started - before; n != 1 {
+		k.t.Fatalf("the rollout restarted %d pods", n)
+	}
+	k.complete(k.startScript(asAdmin + "lkactor locks kept | grep ' held '; touch restarted"))
+	k.complete(job)
+
+	k.complete(k.startScript(`kubectl delete -k docs/deploy/single
+		kubectl -n lkactor delete pods,pvc,secrets,endpointslices --all
+		rm -r lkactor-secrets`))
+	checkValidation(k, "single", 3)
+	return token
 }
 
 // checkValidation checks that the API server accepts the manifests and rejects broken copies.
-func checkValidation(k *kubelet) {
+func checkValidation(k *kubelet, dir string, objects int) {
 	const create = " all.yaml | kubectl create --dry-run=server --validate=strict --warnings-as-errors -f -"
-	k.run("kubectl kustomize docs/deploy >all.yaml; cat"+create, 0, `^(.* created .*\n){4}$`)
+	k.run("kubectl kustomize docs/deploy/"+dir+" >all.yaml; cat"+create, 0,
+		fmt.Sprintf(`^(.* created .*\n){%d}$`, objects))
 	k.run("sed s/readinessProbe/readynessProbe/"+create, 1, "unknown field .*readynessProbe")
 	k.await("sed 's/runAsUser: .*/runAsUser: 0/'"+create, `violate PodSecurity "restricted.*runAsUser=0`)
 }

@@ -75,6 +75,12 @@ func TestJobToleratesOutage(t *testing.T) {
 				test(ttl, ttl/3, ttl*2/3, silent, false)
 			}
 		}
+		// docs/guides/kubernetes.md lists these outages. The worst one begins just before a keepalive.
+		const worst = 5*time.Second - time.Millisecond
+		test(15*time.Second, worst, 4*time.Second, false, true)
+		test(15*time.Second, worst, 5*time.Second, false, false)
+		test(2*time.Minute, worst, 74*time.Second, false, true)
+		test(2*time.Minute, worst, 75*time.Second, false, false)
 		jobs.Wait()
 	})
 }

@@ -1,11 +1,11 @@
-# A three-member cluster and an example job. Create the images and Secrets first;
+# A single server and an example job. Create the images and Secrets first;
 # see docs/guides/kubernetes.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: lkactor
 resources:
-  - cluster.yaml
-  - cronjob.yaml
+  - server.yaml
+  - ../job
 images:
   - name: lkactor
     newName: registry.example.com/lkactor

@@ -25,7 +25,7 @@ spec:
             seccompProfile: {type: RuntimeDefault}
           containers:
             - name: export
-              image: export # see Containerfile.job
+              image: export # see ../Containerfile.job
               command: [lkactor]
               args:
                 - run
@@ -33,6 +33,8 @@ spec:
                 - --name=export
                 # Kubernetes may start a second pod for a Job whose first one has succeeded.
                 - --once=$(JOB_NAME)
+                # The job survives an outage of 70 s, such as a restart of a single server.
+                - --ttl=2m
                 - --wait=10m
                 - --verbose
                 - --
@@ -51,7 +53,7 @@ spec:
                 - name: DOMAIN
                   value: lkactor.$(POD_NAMESPACE).svc
                 - name: LKACTOR_SERVER
-                  value: lkactor-0.$(DOMAIN):7411,lkactor-1.$(DOMAIN):7411,lkactor-2.$(DOMAIN):7411
+                  value: $(DOMAIN):7411
                 - name: LKACTOR_CA
                   value: /etc/lkactor/ca.pem
                 - name: LKACTOR_API_KEY_FILE
