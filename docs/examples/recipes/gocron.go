@@ -10,30 +10,29 @@ import (
 	"github.com/leasekeeper/lkactor/actors/client"
 )
 
-// lockTimeout limits an acquire. Otherwise a disconnected scheduler could get the lock after the
-// minimum hold has ended, and run the same tick again.
-const lockTimeout = 5 * time.Second
+// connectTimeout limits how long a tick waits for the lock service, so that ticks do not pile up
+// during an outage.
+const connectTimeout = 10 * time.Second
 
-// A Locker lets one of several gocron schedulers run each tick. It is safe for concurrent use.
-type Locker struct {
-	Client  *client.Client
-	MinHold time.Duration
+// OncePerPeriod returns a task that calls work under the lock, unless work is running or has already
+// succeeded in the current period, on any scheduler. The period should be the job's interval.
+func OncePerPeriod(c *client.Client, lock string, period time.Duration,
+	work func(context.Context, client.Token) error,
+) gocron.Task {
+	return gocron.NewTask(func(ctx context.Context) error {
+		// gocron does not tell a task when it was due, so the clock has to name the period.
+		start := time.Now().UTC().Truncate(period).Format(time.RFC3339)
+		job := client.Job{
+			Name:  lock,
+			Locks: []client.Claim{client.Lock(lock, client.Once(start), client.NoWait())},
+			Wait:  connectTimeout,
+		}
+		result, err := c.Run(ctx, job, func(ctx context.Context, g *client.Group) error {
+			return work(ctx, g.Lease(lock).Token())
+		})
+		if !result.Started && errors.Is(err, client.ErrLocked) {
+			return nil // another run is in progress
+		}
+		return err
+	})
 }
-
-// Lock implements gocron.Locker. It returns client.ErrLocked if another scheduler has the tick.
-func (l Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
-	ctx, cancel := context.WithTimeout(ctx, lockTimeout)
-	defer cancel()
-	session, err := l.Client.NewSession(ctx, job)
-	if err != nil {
-		return nil, err
-	}
-	if _, err := session.Acquire(ctx, "cron/"+job, client.NoWait(), client.MinHold(l.MinHold)); err != nil {
-		return nil, errors.Join(err, session.Close())
-	}
-	return sessionLock{session}, nil
-}
-
-type sessionLock struct{ *client.Session }
-
-func (l sessionLock) Unlock(context.Context) error { return l.Close() }

@@ -12,8 +12,6 @@ import (
 	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
-	"github.com/go-co-op/gocron/v2"
-	"github.com/jonboulle/clockwork"
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
@@ -111,70 +109,5 @@ func TestFollowersFindTheLeader(t *testing.T) {
 		check(t, <-results)
 		_, err = Leader(t.Context(), c, "leader")
 		wantError(t, err, ErrNoLeader)
-	})
-}
-
-// A lateClock runs behind the real one.
-type lateClock struct {
-	clockwork.Clock
-	skew time.Duration
-}
-
-func (c lateClock) Now() time.Time { return c.Clock.Now().Add(-c.skew) }
-
-// Three schedulers, whose clocks differ by up to 150 ms, see eight ticks of one job.
-func TestLockerWithClockSkew(t *testing.T) {
-	for name, test := range map[string]struct {
-		minHold, work time.Duration
-		runs          int64
-	}{
-		"no minimum hold repeats ticks": {0, 10 * time.Millisecond, 24},
-		"minimum hold runs each once":   {30 * time.Second, 10 * time.Millisecond, 8},
-		"long run skips the next tick":  {30 * time.Second, 70 * time.Second, 4},
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				locker := Locker{Client: newClient(t), MinHold: test.minHold}
-				var runs atomic.Int64
-				time.Sleep(30 * time.Second) // start and stop between ticks
-				for _, skew := range []time.Duration{0, 75 * time.Millisecond, 150 * time.Millisecond} {
-					clock := lateClock{clockwork.NewRealClock(), skew}
-					s, err := gocron.NewScheduler(gocron.WithDistributedLocker(locker), gocron.WithClock(clock))
-					check(t, err)
-					defer func() { check(t, s.Shutdown()) }()
-					task := gocron.NewTask(func() {
-						runs.Add(1)
-						time.Sleep(test.work)
-					})
-					_, err = s.NewJob(gocron.CronJob("* * * * *", false), task, gocron.WithName("report"))
-					check(t, err)
-					s.Start()
-				}
-				time.Sleep(8 * time.Minute)
-				if got := runs.Load(); got != test.runs {
-					t.Errorf("the job ran %d times, want %d", got, test.runs)
-				}
-				for session, err := range locker.Client.Sessions(t.Context(), "") {
-					t.Errorf("leaked a session: %v, %v", session, err)
-				}
-			})
-		})
-	}
-}
-
-type unreachable struct{}
-
-func (unreachable) RoundTrip(context.Context, *client.Request) (*client.Response, error) {
-	return nil, errors.New("unreachable")
-}
-
-func TestLockerSkipsTickDuringOutage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := client.New(unreachable{})
-		defer c.Close()
-		timer := time.AfterFunc(2*lockTimeout, func() { _ = c.Close() })
-		defer timer.Stop()
-		_, err := Locker{Client: c}.Lock(t.Context(), "report")
-		wantError(t, err, context.DeadlineExceeded)
 	})
 }

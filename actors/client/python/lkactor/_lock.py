@@ -22,6 +22,7 @@ class Lock:
         shared: Allow other shared holders (L1).
         limit: Use the lock as a semaphore with this many slots. Implies shared (N11).
         min_hold: Keep an exclusive lock unavailable for this many seconds from the grant (N10).
+            It limits how often a job starts. To run a job once per period, use once.
         max_queue: Raise LockedError instead of waiting at a position above this. 0 is no limit.
         latest: The version of the work, a positive integer such as a build number. The job replaces
             waiting jobs with lower versions, and raises ReplacedError if a higher one is queued or
