@@ -155,7 +155,7 @@ func TestPackageCommentQuotesTheExample(t *testing.T) {
 	program := strings.NewReplacer(
 		"package actors_test", "package main",
 		"func Example()", "func main()",
-		"\t// Output: exporting with token 1\n", "",
+		"\t// Output: exported\n", "",
 	).Replace(read(t, "actors/example_program_test.go"))
 	comment := regexp.MustCompile(`(?m)^//\t?`).ReplaceAllString(read(t, "actors/doc.go"), "")
 	if !strings.Contains(comment, program) {

@@ -17,7 +17,7 @@
 //
 //	func main() {
 //		system := actor.NewActorSystem()
-//		engine, err := actors.Start(system, actors.Config{})
+//		engine, err := actors.Start(system, actors.Config{TokenFloor: actors.AutoTokenFloor})
 //		if err != nil {
 //			log.Fatal(err)
 //		}
@@ -27,7 +27,7 @@
 //			Name:  "etl-a",
 //			Locks: []client.Claim{client.Lock("exports/daily")},
 //			Func: func(ctx context.Context, g *client.Group) error {
-//				fmt.Println("exporting with token", g.Lease("exports/daily").Token())
+//				log.Println("exporting with token", g.Lease("exports/daily").Token())
 //				return nil
 //			},
 //		})
@@ -43,7 +43,11 @@
 //		if err := <-result; err != nil {
 //			log.Fatal(err)
 //		}
+//		fmt.Println("exported")
 //	}
+//
+// An engine excludes only its own clients, so all replicas of a program need the same engine. See
+// "Choose a setup" in docs/start/concepts.md.
 //
 // # Packages
 //

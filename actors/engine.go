@@ -21,8 +21,12 @@ import (
 
 // AutoTokenFloor is a value for [Config.TokenFloor]. With it, the tokens of new state start above
 // the Unix time in microseconds, so an engine that restarts without its state repeats no token of
-// its predecessor. It has no effect once a session has been opened. For new state, the engine
-// refuses it if the clock is before 2026, as it is in a testing/synctest bubble.
+// its predecessor, provided that the clock has not gone back. It does not make two engines exclude
+// each other: both grant the same lock, and only a fenced store rejects the older engine's writes,
+// once the newer one has written.
+//
+// It has no effect once a session has been opened. For new state, the engine refuses it if the
+// clock is before 2026, as it is in a testing/synctest bubble.
 const AutoTokenFloor = machine.AutoTokenFloor
 
 // A Token is a fencing token. It is the same type as [client.Token].
@@ -42,7 +46,8 @@ type Journal interface {
 	Backend() sequencer.Journal
 }
 
-// Config configures an [Engine]. The zero value is a working in-memory engine.
+// Config configures an [Engine]. The zero value is an in-memory engine whose tokens start at 1 every
+// time, which suits tests. In a program, set TokenFloor to [AutoTokenFloor], a Journal, or both.
 type Config struct {
 	// Name is the ID of the sequencer actor, by which Proto.Actor remote peers address it. The
 	// default is unique.

@@ -16,7 +16,7 @@ import (
 // and notice a lost lease by itself; see docs/reference/protocol.md.
 func ExampleEngine_PID() {
 	system := actor.NewActorSystem()
-	engine, err := actors.Start(system, actors.Config{})
+	engine, err := actors.Start(system, actors.Config{TokenFloor: actors.AutoTokenFloor})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -40,7 +40,7 @@ func ExampleEngine_PID() {
 	// Seq numbers the session's acquires. While the status is QUEUED, repeat the same request.
 	acquire := &pb.AcquireRequest{SessionId: id, Seq: 1, Lock: "exports/daily"}
 	acquired := call(&pb.Request{Op: &pb.Request_Acquire{Acquire: acquire}}).GetAcquire()
-	fmt.Println(acquired.GetStatus(), "with token", acquired.GetLease().GetToken())
+	fmt.Println(acquired.GetStatus(), acquired.GetLease().GetLock())
 
 	// Without keepalives the session expires after its TTL, 15 s by default. Send several per TTL,
 	// also while waiting. Stop working if a lease is revoked or missing in the response.
@@ -53,7 +53,7 @@ func ExampleEngine_PID() {
 	closed := call(&pb.Request{Op: &pb.Request_CloseSession{CloseSession: closeSession}}).GetCloseSession()
 	fmt.Println("closed:", closed.GetClosed())
 	// Output:
-	// ACQUIRE_STATUS_GRANTED with token 1
+	// ACQUIRE_STATUS_GRANTED exports/daily
 	// leases: 1
 	// closed: true
 }

@@ -14,7 +14,7 @@ import (
 
 func Example() {
 	system := actor.NewActorSystem()
-	engine, err := actors.Start(system, actors.Config{})
+	engine, err := actors.Start(system, actors.Config{TokenFloor: actors.AutoTokenFloor})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -24,7 +24,7 @@ func Example() {
 		Name:  "etl-a",
 		Locks: []client.Claim{client.Lock("exports/daily")},
 		Func: func(ctx context.Context, g *client.Group) error {
-			fmt.Println("exporting with token", g.Lease("exports/daily").Token())
+			log.Println("exporting with token", g.Lease("exports/daily").Token())
 			return nil
 		},
 	})
@@ -40,5 +40,6 @@ func Example() {
 	if err := <-result; err != nil {
 		log.Fatal(err)
 	}
-	// Output: exporting with token 1
+	fmt.Println("exported")
+	// Output: exported
 }

@@ -14,7 +14,7 @@ import (
 
 func ExampleStart() {
 	ctx := context.Background()
-	engine, err := actors.Start(actor.NewActorSystem(), actors.Config{})
+	engine, err := actors.Start(actor.NewActorSystem(), actors.Config{TokenFloor: actors.AutoTokenFloor})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -30,8 +30,9 @@ func ExampleStart() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	fmt.Println("exporting with token", l.Token())
-	// Output: exporting with token 1
+	log.Println("exporting with token", l.Token())
+	fmt.Println("holding", l.Lock())
+	// Output: holding exports/daily
 }
 
 func ExampleRun() {

@@ -17,7 +17,7 @@ import (
 
 // embed starts an in-memory engine and returns a client for it.
 func embed() (c *client.Client, stop func()) {
-	engine, err := actors.Start(actor.NewActorSystem(), actors.Config{})
+	engine, err := actors.Start(actor.NewActorSystem(), actors.Config{TokenFloor: actors.AutoTokenFloor})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -43,8 +43,8 @@ func Example() {
 	if err := errors.Join(writeErr, releaseErr); err != nil {
 		log.Fatal(err)
 	}
-	fmt.Println("exported with token", l.Token())
-	// Output: exported with token 1
+	fmt.Println("exported under", l.Lock())
+	// Output: exported under exports/daily
 }
 
 func ExampleDial() {
@@ -92,7 +92,7 @@ func ExampleClient_Run() {
 	}
 	for range 2 {
 		result, err := c.Run(context.Background(), job, func(_ context.Context, g *client.Group) error {
-			fmt.Println("writing with token", g.Lease("tables/report").Token())
+			fmt.Println("writing", g.Lease("tables/report").Lock())
 			return nil
 		})
 		if err != nil {
@@ -101,7 +101,7 @@ func ExampleClient_Run() {
 		fmt.Println("skipped:", result.Skipped)
 	}
 	// Output:
-	// writing with token 1
+	// writing tables/report
 	// skipped: false
 	// skipped: true
 }
@@ -144,12 +144,12 @@ func ExampleClient_Watch() {
 		if err != nil {
 			log.Fatal(err)
 		}
-		fmt.Println(event.Type, event.Lock, event.Token)
+		fmt.Println(event.Type, event.Lock)
 		if event.Type == client.EventLeaseEnded {
 			break
 		}
 	}
 	// Output:
-	// EVENT_TYPE_GRANTED exports/daily 1
-	// EVENT_TYPE_LEASE_ENDED exports/daily 1
+	// EVENT_TYPE_GRANTED exports/daily
+	// EVENT_TYPE_LEASE_ENDED exports/daily
 }

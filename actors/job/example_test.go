@@ -14,7 +14,7 @@ import (
 
 func ExampleRun() {
 	system := actor.NewActorSystem()
-	engine, err := actors.Start(system, actors.Config{})
+	engine, err := actors.Start(system, actors.Config{TokenFloor: actors.AutoTokenFloor})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -24,7 +24,7 @@ func ExampleRun() {
 		Name:  "etl-a",
 		Locks: []client.Claim{client.Lock("exports/daily")},
 		Func: func(ctx context.Context, g *client.Group) error {
-			fmt.Println("exporting with token", g.Lease("exports/daily").Token())
+			log.Println("exporting with token", g.Lease("exports/daily").Token())
 			return nil
 		},
 	}
@@ -45,9 +45,7 @@ func ExampleRun() {
 		log.Fatal(done.Err)
 	}
 	fmt.Println(done.Name, "finished")
-	// Output:
-	// exporting with token 1
-	// etl-a finished
+	// Output: etl-a finished
 }
 
 // A compactor is an ordinary actor. It sends its fencing token with its writes.
@@ -55,14 +53,15 @@ type compactor struct{ token client.Token }
 
 func (c *compactor) Receive(ctx actor.Context) {
 	if _, ok := ctx.Message().(*actor.Started); ok {
-		ctx.Send(ctx.Parent(), fmt.Sprint("compacted with token ", c.token))
+		log.Println("compacting with token", c.token)
+		ctx.Send(ctx.Parent(), "compacted")
 		ctx.Stop(ctx.Self()) // ends the task, which releases the lock
 	}
 }
 
 func ExampleTask_actor() {
 	system := actor.NewActorSystem()
-	engine, err := actors.Start(system, actors.Config{})
+	engine, err := actors.Start(system, actors.Config{TokenFloor: actors.AutoTokenFloor})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -95,6 +94,6 @@ func ExampleTask_actor() {
 	}
 	fmt.Println(done.Name, "finished")
 	// Output:
-	// compacted with token 1
+	// compacted
 	// compactor finished
 }

@@ -16,7 +16,7 @@ import (
 // A program can serve its embedded engine to other processes.
 func Example() {
 	ctx := context.Background()
-	engine, err := actors.Start(actor.NewActorSystem(), actors.Config{})
+	engine, err := actors.Start(actor.NewActorSystem(), actors.Config{TokenFloor: actors.AutoTokenFloor})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -36,11 +36,11 @@ func Example() {
 	}
 	defer c.Close()
 	err = c.WithLock(ctx, "exports/daily", func(ctx context.Context, l *client.Lease) error {
-		fmt.Println("exporting with token", l.Token())
+		fmt.Println("holding", l.Lock())
 		return nil
 	})
 	if err != nil {
 		log.Fatal(err)
 	}
-	// Output: exporting with token 1
+	// Output: holding exports/daily
 }

@@ -168,7 +168,7 @@ func TestInstallation(t *testing.T) {
 	module.write("go.sum", readDocument(t, "go.sum")) // so that Go needs no checksum database
 	module.write("main.go", codeBlocks(t, "docs/guides/go.md", "go")[0])
 	module.run(strings.Replace(script("go mod init"), "/path/to/the/clone", root, 1), 0, "")
-	module.run("go run main.go", 0, "exporting with token 1")
+	module.run("go run main.go", 0, `exporting with token \d{16}\n`)
 }
 
 func TestTutorial(t *testing.T) {

@@ -78,8 +78,7 @@ func demo(ctx context.Context, s settings) (err error) {
 	return show(ctx, db)
 }
 
-// prepare creates the tables and deletes the token of any earlier run, because the in-memory engine
-// starts again at token 1. Never delete a token in production.
+// prepare creates the fence's table and an empty table for the export.
 func prepare(ctx context.Context, db *sql.DB) error {
 	if err := sqlfence.New(db, sqlfence.PostgreSQL).CreateSchema(ctx); err != nil {
 		return err
@@ -92,8 +91,7 @@ func prepare(ctx context.Context, db *sql.DB) error {
 			return err
 		}
 	}
-	_, err := db.ExecContext(ctx, `DELETE FROM lkactor_fence WHERE scope = $1`, []byte(lockName))
-	return err
+	return nil
 }
 
 func show(ctx context.Context, db *sql.DB) error {
@@ -104,7 +102,8 @@ func show(ctx context.Context, db *sql.DB) error {
 	defer rows.Close()
 	fmt.Println("the table:")
 	for rows.Next() {
-		var part, token int
+		var part int
+		var token int64
 		var worker string
 		if err := rows.Scan(&part, &worker, &token); err != nil {
 			return err

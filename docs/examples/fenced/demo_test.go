@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -28,9 +29,9 @@ func TestLateWrite(t *testing.T) {
 		}
 	})
 	begin := []string{
-		"A holds exports/daily with token 1",
+		"A holds exports/daily with token $A",
 		"A is frozen",
-		"B holds exports/daily with token 2",
+		"B holds exports/daily with token $B",
 		"B has written 3 rows",
 		"A resumes",
 	}
@@ -40,18 +41,18 @@ func TestLateWrite(t *testing.T) {
 		end  []string
 	}{
 		{"fenced", nil, []string{
-			"A is rejected: token 1 is older than token 2",
+			"A is rejected: token $A is older than token $B",
 			"the table:",
-			"  part 1 by B with token 2",
-			"  part 2 by B with token 2",
-			"  part 3 by B with token 2",
+			"  part 1 by B with token $B",
+			"  part 2 by B with token $B",
+			"  part 3 by B with token $B",
 		}},
 		{"unfenced", []string{"-unfenced"}, []string{
 			"A has written 3 rows",
 			"the table:",
-			"  part 1 by A with token 1",
-			"  part 2 by A with token 1",
-			"  part 3 by A with token 1",
+			"  part 1 by A with token $A",
+			"  part 2 by A with token $A",
+			"  part 3 by A with token $A",
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -62,7 +63,12 @@ func TestLateWrite(t *testing.T) {
 			if err != nil {
 				t.Error(err)
 			}
+			tokens := regexp.MustCompile(`\d{16}`).FindAllString(string(out), 2)
+			if len(tokens) != 2 || tokens[0] >= tokens[1] {
+				t.Fatalf("want two increasing tokens above the floor in\n%s", out)
+			}
 			want := strings.Join(slices.Concat(begin, c.end), "\n") + "\n"
+			want = strings.NewReplacer("$A", tokens[0], "$B", tokens[1]).Replace(want)
 			if string(out) != want {
 				t.Errorf("got\n%s\nwant\n%s", out, want)
 			}

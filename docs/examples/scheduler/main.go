@@ -88,7 +88,7 @@ func run() (err error) {
 			defer r.Shutdown(false)
 		}
 		var engine *actors.Engine
-		engine, err = actors.Start(system, actors.Config{Name: engineName})
+		engine, err = actors.Start(system, actors.Config{Name: engineName, TokenFloor: actors.AutoTokenFloor})
 		if err != nil {
 			return err
 		}

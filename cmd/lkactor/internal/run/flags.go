@@ -57,7 +57,7 @@ func (f *lockFlags) add(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.keepOrder, "keep-order", false, "keep the first locks while waiting for the\nnext, so that no later job overtakes")
 	flags.Uint32Var(&f.maxQueue, "max-queue", 0, "fail at once if `N` jobs are already waiting")
 	flags.DurationVar(&f.minHold, "min-hold", 0,
-		"keep the exclusive locks for at least this\nlong, even if the job ends sooner")
+		"keep the exclusive locks for at least this\nlong, even if the job ends sooner; to run\nonce per period, use run --once")
 	flags.StringVar(&f.reason, "reason", "", "`TEXT` to show to others who want the locks")
 	flags.StringArrayVar(&f.meta, "meta", nil, "session metadata as `KEY=VALUE` (repeatable)")
 	flags.BoolVarP(&f.verbose, "verbose", "v", false,

@@ -54,9 +54,9 @@ certificates when they change, and on SIGHUP.
 
 Every flag has an environment variable, such as LKACTOR_LOG_LEVEL for
 --log-level. The command line takes precedence.`,
-		Example: `  lkactor serve --memory
+		Example: `  lkactor serve --memory --token-floor auto
   lkactor serve --listen :7411 --tls-cert server.pem --tls-key server.key \
-    --auth-file auth.yaml`,
+    --auth-file auth.yaml --token-floor auto`,
 		Args: cli.ExactArgs(0, "no arguments"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := setFromEnvironment(cmd.Flags()); err != nil {
