@@ -8,7 +8,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/client/transport"
 )
 
-// Config configures [Dial].
+// Config configures [Dial]. Most programs get one from [ConfigFromEnv].
 type Config struct {
 	// Endpoints lists the members of one cluster as "host:port". The client uses one at a time,
 	// chosen at random, and moves on when it fails or is slow to respond. A name with several IP
@@ -31,6 +31,26 @@ type Config struct {
 	// of a lock for which an acquire has waited 3 s, and later the grant. Its handler must not block
 	// or call the client.
 	Logger *slog.Logger
+}
+
+// ConfigFromEnv returns the Config that these environment variables describe. The lkactor commands
+// and the Python client read the same ones.
+//
+//	LKACTOR_SERVER        comma-separated "host:port" list (default 127.0.0.1:7411)
+//	LKACTOR_CA            CA bundle for verifying the server (default: system roots)
+//	LKACTOR_API_KEY_FILE  file with the API key
+//	LKACTOR_CERT          client certificate file
+//	LKACTOR_KEY           private key file for LKACTOR_CERT
+//
+// TLS is used if LKACTOR_CA or LKACTOR_CERT is set, or if an address is not on loopback.
+// ConfigFromEnv returns an error if a variable is malformed or a file is unusable.
+//
+// The result's Reload reads the files again, so jobs keep their locks when a CA, certificate or API
+// key is replaced. A file that has become unusable keeps its previous contents. The caller may set
+// Logger, but the other fields depend on each other and should stay as they are.
+func ConfigFromEnv() (Config, error) {
+	cfg, err := transport.ConfigFromEnv(transport.Flags{})
+	return Config(cfg), err
 }
 
 // Dial returns a Client for a server or cluster. It tries the endpoints until ctx is done or

@@ -1,8 +1,8 @@
 // Package client acquires locks from an lkactor engine or server.
 //
-// [Dial] returns a [Client] for a server, and Engine.Client in package actors returns one for an
-// engine in the same process. Both behave alike and return the same errors. For a single lock,
-// [Client.WithLock] is all that a job needs:
+// [Dial] returns a [Client] for a server, usually with the settings from [ConfigFromEnv].
+// Engine.Client in package actors returns one for an engine in the same process. Both behave alike
+// and return the same errors. For a single lock, [Client.WithLock] is all that a job needs:
 //
 //	err := c.WithLock(ctx, "exports/daily", func(ctx context.Context, l *client.Lease) error {
 //		return export(ctx, l.Token())

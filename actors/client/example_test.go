@@ -2,11 +2,9 @@ package client_test
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"log"
-	"os"
 	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
@@ -50,11 +48,11 @@ func Example() {
 func ExampleDial() {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
-	c, err := client.Dial(ctx, client.Config{
-		Endpoints: []string{"locks-1.example.com:443", "locks-2.example.com:443", "locks-3.example.com:443"},
-		TLS:       &tls.Config{},
-		APIKey:    os.Getenv("API_KEY"),
-	})
+	cfg, err := client.ConfigFromEnv()
+	if err != nil {
+		log.Fatal(err)
+	}
+	c, err := client.Dial(ctx, cfg)
 	if err != nil {
 		log.Fatal(err)
 	}

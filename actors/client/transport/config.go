@@ -42,13 +42,14 @@ func (cfg Config) validate() error {
 			return fmt.Errorf("endpoint %q must have the form host:port", address)
 		}
 		keyInPlaintext := cfg.APIKey != "" && cfg.TLS == nil
-		loopback := host == "localhost" || net.ParseIP(host).IsLoopback()
-		if keyInPlaintext && !loopback {
+		if keyInPlaintext && !isLoopback(host) {
 			return fmt.Errorf("sending an API key to %s requires TLS", address)
 		}
 	}
 	return nil
 }
+
+func isLoopback(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }
 
 // proxy returns the proxy that the environment sets for an endpoint, or nil.
 func (cfg Config) proxy(endpoint string) *url.URL {

@@ -5,10 +5,10 @@
 //
 // Run it with "go run -C docs/examples ./scheduler". The same jobs run against any engine:
 //
-//	scheduler                    # embedded
-//	scheduler -server HOST:PORT  # behind "lkactor serve"
-//	scheduler -host 8090         # no jobs, only an engine for the next command
-//	scheduler -remote 8090       # through Proto.Actor's remote package
+//	scheduler               # embedded
+//	scheduler -server       # behind "lkactor serve", or wherever LKACTOR_SERVER points
+//	scheduler -host 8090    # no jobs, only an engine for the next command
+//	scheduler -remote 8090  # through Proto.Actor's remote package
 package main
 
 import (
@@ -42,7 +42,7 @@ const (
 var (
 	hostPort   = flag.Int("host", 0, "host an engine for -remote on this `port`")
 	remotePort = flag.Int("remote", 0, "use the engine hosted on this `port`")
-	serverAddr = flag.String("server", "", "use the lkactor server at this `address`")
+	useServer  = flag.Bool("server", false, "use the lkactor server that the LKACTOR_* variables describe")
 	exports    = flag.Int("exports", 8, "number of exports")
 	work       = flag.Duration("work", 20*time.Millisecond, "how long each export takes")
 	ttl        = flag.Duration("ttl", 15*time.Second, "how long a frozen process keeps its locks")
@@ -63,10 +63,8 @@ func run() (err error) {
 
 	var c *client.Client
 	switch {
-	case *serverAddr != "":
-		dialCtx, cancel := context.WithTimeout(ctx, dialTimeout)
-		defer cancel()
-		c, err = client.Dial(dialCtx, client.Config{Endpoints: []string{*serverAddr}})
+	case *useServer:
+		c, err = dial(ctx)
 		if err != nil {
 			return err
 		}
@@ -120,4 +118,15 @@ func startRemote(system *actor.ActorSystem, port int) *remote.Remote {
 	r := remote.NewRemote(system, remote.Configure(loopback, port))
 	r.Start()
 	return r
+}
+
+// dial connects to a server or cluster with the same settings as the lkactor commands.
+func dial(ctx context.Context) (*client.Client, error) {
+	config, err := client.ConfigFromEnv()
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	return client.Dial(ctx, config)
 }

@@ -64,15 +64,19 @@ func TestScheduler(t *testing.T) {
 	srv := server.New(engine, server.Config{})
 	go srv.Serve(listener)
 	defer srv.Close()
-	c, err := client.Dial(ctx, client.Config{Endpoints: []string{listener.Addr().String()}})
+	t.Setenv("LKACTOR_SERVER", listener.Addr().String())
+	for _, name := range []string{"LKACTOR_CA", "LKACTOR_CERT", "LKACTOR_API_KEY_FILE"} {
+		t.Setenv(name, "")
+	}
+	c, err := dial(ctx)
 	check(t, err)
 	defer c.Close()
 
 	t.Run("embedded/Output", func(t *testing.T) { testOutput(t, command(ctx)) })
-	for mode, address := range map[string]string{"remote": port, "server": listener.Addr().String()} {
-		t.Run(mode+"/Output", func(t *testing.T) { testOutput(t, command(ctx, "-"+mode, address)) })
+	for mode, engineFlag := range map[string]string{"remote": "-remote=" + port, "server": "-server"} {
+		t.Run(mode+"/Output", func(t *testing.T) { testOutput(t, command(ctx, engineFlag)) })
 		t.Run(mode+"/FrozenWorkerLosesLock", func(t *testing.T) {
-			testFrozenWorker(ctx, t, c, "-"+mode+"="+address)
+			testFrozenWorker(ctx, t, c, engineFlag)
 		})
 	}
 }

@@ -4,8 +4,6 @@ package network
 
 import (
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"fmt"
 	"io"
 	"log/slog"
@@ -49,20 +47,11 @@ func runKind(name string, flags ...string) kind {
 var goKind = kind{"Go", func(lock string) *exec.Cmd { return exec.Command("/proc/self/exe", goJobArgument, lock) }}
 
 func runGoJob(lock string) error {
-	config := client.Config{Endpoints: strings.Split(os.Getenv("LKACTOR_SERVER"), ","), Logger: slog.Default()}
-	key, err := os.ReadFile(os.Getenv("LKACTOR_API_KEY_FILE"))
+	config, err := client.ConfigFromEnv()
 	if err != nil {
 		return err
 	}
-	config.APIKey = strings.TrimSpace(string(key))
-	if path := os.Getenv("LKACTOR_CA"); path != "" {
-		ca, err := os.ReadFile(path)
-		if err != nil {
-			return err
-		}
-		config.TLS = &tls.Config{RootCAs: x509.NewCertPool()}
-		config.TLS.RootCAs.AppendCertsFromPEM(ca)
-	}
+	config.Logger = slog.Default()
 
 	ctx := context.Background()
 	c, err := client.Dial(ctx, config)

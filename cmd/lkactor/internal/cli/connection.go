@@ -1,9 +1,8 @@
 package cli
 
 import (
-	"cmp"
 	"context"
-	"crypto/tls"
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -23,55 +22,34 @@ const (
 
 // Connection holds the flags for reaching the service.
 type Connection struct {
-	server     string
-	ca         string
-	cert       string
-	key        string
-	apiKeyFile string
-	Timeout    time.Duration
+	flags   transport.Flags
+	Timeout time.Duration
 }
 
 // AddFlags adds --server and the other connection flags to f.
 func (c *Connection) AddFlags(f *pflag.FlagSet) {
-	f.StringVar(&c.server, "server", "",
-		"comma-separated `HOST:PORT` list\n(LKACTOR_SERVER, default "+DefaultServer+")")
+	f.StringVar(&c.flags.Server, "server", "",
+		"comma-separated `HOST:PORT` list\n(LKACTOR_SERVER, default "+transport.DefaultServer+")")
 	f.DurationVar(&c.Timeout, "connect-timeout", defaultConnectTimeout, "`TIME` for reaching the service")
-	f.StringVar(&c.ca, "ca", "", "CA bundle `FILE` for verifying the server\n(LKACTOR_CA, default: system roots)")
-	f.StringVar(&c.cert, "cert", "", "client certificate `FILE` (LKACTOR_CERT)")
-	f.StringVar(&c.key, "key", "", "private key `FILE` for --cert (LKACTOR_KEY)")
-	f.StringVar(&c.apiKeyFile, "api-key-file", "", "`FILE` with your API key (LKACTOR_API_KEY_FILE)")
+	f.StringVar(&c.flags.CA, "ca", "", "CA bundle `FILE` for verifying the server\n(LKACTOR_CA, default: system roots)")
+	f.StringVar(&c.flags.Cert, "cert", "", "client certificate `FILE` (LKACTOR_CERT)")
+	f.StringVar(&c.flags.Key, "key", "", "private key `FILE` for --cert (LKACTOR_KEY)")
+	f.StringVar(&c.flags.APIKeyFile, "api-key-file", "", "`FILE` with your API key (LKACTOR_API_KEY_FILE)")
 }
 
-// config combines the flags with the environment and reads the files that they name. TLS is used
-// if a certificate flag is set or an endpoint is not on loopback.
-func (c *Connection) config() (config transport.Config, err error) {
+// config combines the flags with the environment and reads the files that they name.
+func (c *Connection) config() (transport.Config, error) {
 	if c.Timeout <= 0 {
-		return config, Exitf(ExitUsage, "--connect-timeout must be positive")
+		return transport.Config{}, Exitf(ExitUsage, "--connect-timeout must be positive")
 	}
-	files := &credentialFiles{
-		ca:         cmp.Or(c.ca, os.Getenv("LKACTOR_CA")),
-		cert:       cmp.Or(c.cert, os.Getenv("LKACTOR_CERT")),
-		key:        cmp.Or(c.key, os.Getenv("LKACTOR_KEY")),
-		apiKeyFile: cmp.Or(c.apiKeyFile, os.Getenv("LKACTOR_API_KEY_FILE")),
+	config, err := transport.ConfigFromEnv(c.flags)
+	switch {
+	case errors.Is(err, transport.ErrInvalidArgument):
+		return config, &CodeError{Code: ExitUsage, Err: err}
+	case err != nil:
+		return config, &CodeError{Code: ExitConfig, Err: err}
 	}
-
-	servers := cmp.Or(c.server, os.Getenv("LKACTOR_SERVER"), DefaultServer)
-	config.Endpoints = strings.Split(servers, ",")
-	for _, endpoint := range config.Endpoints {
-		loopback, err := IsLoopback("--server", endpoint)
-		if err != nil {
-			return config, err
-		}
-		if !loopback || files.ca != "" || files.cert != "" {
-			files.tls = new(tls.Config)
-		}
-	}
-
-	err = files.load(func(name string) bool { return name != "" })
-	config.TLS = files.tls.Clone()
-	config.APIKey = files.apiKey
-	config.Reload = files.reload
-	return config, err
+	return config, nil
 }
 
 // Dial returns a client, which the caller must close.
@@ -99,73 +77,4 @@ func Reach[T any](
 	defer cancel()
 	result, err := connect(ctx, config)
 	return result, ServiceError(err)
-}
-
-// credentialFiles holds the names of a client's credential files and their last valid contents.
-type credentialFiles struct {
-	ca         string
-	cert       string
-	key        string
-	apiKeyFile string
-
-	tls    *tls.Config // nil for plaintext
-	apiKey string
-}
-
-// load reads the files for which selected returns true, and returns the first error. If a file is
-// unusable, its previous contents stay in use.
-func (f *credentialFiles) load(selected func(name string) bool) error {
-	var errs []error
-	if selected(f.ca) {
-		pool, err := loadCA("--ca", f.ca)
-		if err != nil {
-			errs = append(errs, err)
-		} else {
-			f.tls.RootCAs = pool
-		}
-	}
-	// A certificate without a key is passed on too, so that loadKeyPair reports the missing flag.
-	if selected(f.cert) && (f.key == "" || selected(f.key)) {
-		pair, err := loadKeyPair("--cert and --key", f.cert, f.key)
-		if err != nil {
-			errs = append(errs, err)
-		} else {
-			f.tls.Certificates = pair
-		}
-	}
-	if selected(f.apiKeyFile) {
-		key, err := loadAPIKey(f.apiKeyFile)
-		if err != nil {
-			errs = append(errs, err)
-		} else {
-			f.apiKey = key
-		}
-	}
-
-	if len(errs) > 0 {
-		return errs[0]
-	}
-	return nil
-}
-
-// reload implements client.Config.Reload. It skips pipes, which can be read only once. It never
-// fails: an unusable file keeps its previous contents, and must not stop the others from rotating.
-func (f *credentialFiles) reload() (*tls.Config, string, error) {
-	_ = f.load(func(name string) bool {
-		info, err := os.Stat(name)
-		return err == nil && info.Mode().IsRegular()
-	})
-	return f.tls.Clone(), f.apiKey, nil
-}
-
-func loadAPIKey(file string) (string, error) {
-	text, err := os.ReadFile(file)
-	if err != nil {
-		return "", Exitf(ExitConfig, "--api-key-file: %w", err)
-	}
-	fields := strings.Fields(string(text))
-	if len(fields) != 1 {
-		return "", Exitf(ExitConfig, "--api-key-file: %s must contain only an API key", file)
-	}
-	return fields[0], nil
 }

@@ -2,27 +2,19 @@ package cli
 
 import (
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"net"
-	"os"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/leasekeeper/lkactor/actors/certs"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-const (
-	// DefaultServer is the address on which serve listens and clients connect by default.
-	DefaultServer = "127.0.0.1:7411"
-	// commandTimeout limits an interactive command after it has connected.
-	commandTimeout = time.Minute
-)
+// commandTimeout limits an interactive command after it has connected.
+const commandTimeout = time.Minute
 
 // ClientCommand adds the connection flags to cmd and makes it call run with a connected client.
 func ClientCommand(cmd *cobra.Command, run func(context.Context, *client.Client, []string) error) *cobra.Command {
@@ -95,29 +87,6 @@ func IsLoopback(flag, address string) (bool, error) {
 		return false, Exitf(ExitUsage, "%s: %q must have the form HOST:PORT", flag, address)
 	}
 	return host == "localhost" || net.ParseIP(host).IsLoopback(), nil
-}
-
-func loadKeyPair(flags, certFile, keyFile string) ([]tls.Certificate, error) {
-	if certFile == "" || keyFile == "" {
-		return nil, Exitf(ExitUsage, "%s are both required", flags)
-	}
-	pair, err := tls.LoadX509KeyPair(certFile, keyFile)
-	if err != nil {
-		return nil, Exitf(ExitConfig, "%s: %w", flags, err)
-	}
-	return []tls.Certificate{pair}, nil
-}
-
-func loadCA(flag, file string) (*x509.CertPool, error) {
-	text, err := os.ReadFile(file)
-	if err != nil {
-		return nil, Exitf(ExitConfig, "%s: %w", flag, err)
-	}
-	pool, err := certs.ParsePool(text)
-	if err != nil {
-		return nil, Exitf(ExitConfig, "%s: %s: %w", flag, file, err)
-	}
-	return pool, nil
 }
 
 // WithFlagNames rewrites an error from package durable to name flags instead of Go identifiers.

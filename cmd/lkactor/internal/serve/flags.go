@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/leasekeeper/lkactor/actors/client/transport"
 	"github.com/leasekeeper/lkactor/actors/durable"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 )
@@ -42,7 +43,7 @@ type serveFlags struct {
 
 func (s *serveFlags) addFlags(f *pflag.FlagSet) {
 	f.SortFlags = false
-	f.StringVar(&s.listen, "listen", cli.DefaultServer, "`ADDR` for clients")
+	f.StringVar(&s.listen, "listen", transport.DefaultServer, "`ADDR` for clients")
 	f.StringVar(&s.authFile, "auth-file", "", "`FILE` of users, API keys, roles and quotas")
 	f.StringVar(&s.tlsCert, "tls-cert", "", "server certificate `FILE`")
 	f.StringVar(&s.tlsKey, "tls-key", "", "private key `FILE` for --tls-cert")
