@@ -56,7 +56,9 @@ func ConfigFromEnv() (Config, error) {
 // Dial returns a Client for a server or cluster. It tries the endpoints until ctx is done or
 // it gets a response from a member that can reach the leader. It fails early with
 // [ErrPermissionDenied] if credentials or certificates are rejected at a majority of the endpoints
-// and accepted at none. ctx limits only this call; the caller must close the client.
+// and accepted at none. If only a minority has rejected them and the rest are down, Dial waits for
+// those, and its error at the deadline matches ErrPermissionDenied too. ctx limits only this call;
+// the caller must close the client.
 //
 // The client looks up all endpoints at once, and falls back on those addresses whenever a later
 // lookup fails or takes over 250 ms. Without TLS, it forgets them once the DNS says that the name

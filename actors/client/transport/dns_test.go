@@ -186,6 +186,25 @@ func TestMemberThatIsDownDoesNotCountAsItsRejectingNeighbor(t *testing.T) {
 	}
 }
 
+func TestMemberThatIsDownDoesNotHideARejection(t *testing.T) {
+	for range 20 {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFakeCluster(t, 2)
+			list := f.shareName(false)
+			list(0, 1)
+			f.members[0].down.Store(true)
+			f.members[1].on(anyRPC, answerStatus(http.StatusUnauthorized))
+			_, dialErr := f.dial(within(t, 5*time.Second))
+			_, _, statusErr := clusterStatus(within(t, 5*time.Second), f.cfg, &f.resolver)
+			for _, err := range []error{dialErr, statusErr} {
+				if !errors.Is(err, ErrPermissionDenied) || !strings.Contains(err.Error(), "401") {
+					t.Errorf("got %v, want the rejection", err)
+				}
+			}
+		})
+	}
+}
+
 func TestClusterStatusAsksEachAddress(t *testing.T) {
 	for id, want := range map[string]string{"x": `leader "c"`, "y": "different clusters"} {
 		synctest.Test(t, func(t *testing.T) {

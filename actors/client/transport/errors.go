@@ -1,7 +1,9 @@
 package transport
 
 import (
+	"context"
 	"errors"
+	"fmt"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -37,6 +39,17 @@ type rejectedError struct{ detail *pb.Error }
 func (e rejectedError) Error() string        { return e.detail.Message }
 func (e rejectedError) Unwrap() error        { return e.detail }
 func (e rejectedError) Is(target error) bool { return target == sentinels[e.detail.Reason] }
+
+// blameCredentials makes a timeout match the rejection of credentials as well, and returns any other
+// error unchanged. It is for a client that some endpoints have rejected while the rest were down.
+// Such a client waits for the rest, which might accept it, but its credentials are the likely cause.
+func blameCredentials(err error) error {
+	if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrPermissionDenied) {
+		return err
+	}
+	rejection := pb.Errorf(pb.Reason_REASON_UNAUTHENTICATED, "rejected by every member that has responded")
+	return fmt.Errorf("%w: %w", rejectedError{rejection}, err)
+}
 
 // ReasonOf returns the reason why the service rejected a request, or zero for any other error.
 func ReasonOf(err error) pb.Reason {

@@ -46,6 +46,9 @@ type network struct {
 	reload       bool       // set once the credentials that the caller passed in may be out of date
 	reloadFailed bool       // so that a series of failures is logged once
 
+	accepted bool // a member has accepted the credentials at some time, even one without a leader
+	rejected bool // a member has rejected them at some time
+
 	endpoints   []endpoint // replaced, never modified
 	routes      []*route
 	ringVersion int // counts the changes of endpoints and routes
@@ -211,6 +214,12 @@ func (n *network) state(r *route) (working bool, resume time.Time) {
 func (n *network) report(c *conn, began time.Time, err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	switch reason := ReasonOf(err); {
+	case reason == pb.Reason_REASON_UNAUTHENTICATED:
+		n.rejected = true
+	case err == nil, reason != pb.Reason_REASON_UNSPECIFIED:
+		n.accepted = true
+	}
 	r := c.route
 	if r.conn != c {
 		return
@@ -248,7 +257,7 @@ func (n *network) report(c *conn, began time.Time, err error) {
 // fail records that an attempt on a route has failed. The caller must hold mu.
 func (n *network) fail(r *route, err error) {
 	if !errors.Is(err, context.DeadlineExceeded) {
-		n.failures[r.endpoint.address] = err
+		noteFailure(n.failures, r.endpoint.address, err)
 	}
 	r.working = false
 	if !time.Now().Before(r.resume) { // attempts that fail together count once
@@ -279,6 +288,13 @@ func (n *network) reportAbandoned(began time.Time, abandoned int) {
 	}
 }
 
+// onlyRejected reports whether a member has rejected the credentials, and none has accepted them.
+func (n *network) onlyRejected() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.rejected && !n.accepted
+}
+
 // verified returns the current conn if it has answered within maxSilence, and otherwise nil.
 func (n *network) verified() *conn {
 	n.mu.Lock()
@@ -301,6 +317,15 @@ func (n *network) outage() string {
 		return ""
 	}
 	return describeEndpoints(n.cfg, n.failures, n.resolver)
+}
+
+// noteFailure records why an address has failed. A name can stand for several members, so the error
+// of one that is unreachable does not replace a rejection by another.
+func noteFailure(failures map[string]error, address string, err error) {
+	_, unreachable := errors.AsType[notSentError](err)
+	if !unreachable || !isClientRejected(failures[address]) {
+		failures[address] = err
+	}
 }
 
 // describeEndpoints says for each endpoint why it has not answered.

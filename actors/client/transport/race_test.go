@@ -64,8 +64,8 @@ func TestFleetSpreadsOverEndpoints(t *testing.T) {
 	}
 }
 
-// Each letter stands for a member. It passes, is frozen, refuses connections, rejects the client, or
-// is slow to pass.
+// Each letter stands for a member. It passes, is frozen, refuses connections, rejects the client, is
+// slow to pass, or has no leader.
 func TestResultOfDial(t *testing.T) {
 	const limit = 10 * time.Second
 	for _, test := range []struct {
@@ -83,8 +83,15 @@ func TestResultOfDial(t *testing.T) {
 		{"rrr", limit, ErrPermissionDenied, 0, 35 * ms},
 		{"rrf", limit, ErrPermissionDenied, 2 * time.Second, 2100 * ms},
 		{"rrf", 500 * ms, ErrPermissionDenied, 500 * ms, 500 * ms},
-		{"rcc", limit, context.DeadlineExceeded, limit, limit},
-		{"rrcc", limit, context.DeadlineExceeded, limit, limit},
+		{"rc", limit, ErrPermissionDenied, limit, limit},
+		{"cr", limit, ErrPermissionDenied, limit, limit},
+		{"rf", limit, ErrPermissionDenied, limit, limit},
+		{"rcc", limit, ErrPermissionDenied, limit, limit},
+		{"rrcc", limit, ErrPermissionDenied, limit, limit},
+		{"rs", limit, nil, 900 * ms, 935 * ms},
+		{"rn", limit, context.DeadlineExceeded, limit, limit},
+		{"rnc", limit, context.DeadlineExceeded, limit, limit},
+		{"cc", limit, context.DeadlineExceeded, limit, limit},
 	} {
 		t.Run(test.members, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -95,6 +102,7 @@ func TestResultOfDial(t *testing.T) {
 						'f': answerAfter(never),
 						'r': answerStatus(http.StatusUnauthorized),
 						's': answerAfter(900 * ms),
+						'n': noLeader,
 					}[test.members[i]])
 				}
 				start := time.Now()
@@ -112,6 +120,26 @@ func TestResultOfDial(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRejectedClientWaitsForAMemberThatIsDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeCluster(t, 2)
+		f.members[0].on(anyRPC, answerStatus(http.StatusUnauthorized))
+		f.members[1].down.Store(true)
+
+		// An interruption says nothing about the credentials.
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(time.Second, cancel)
+		if _, err := f.dial(ctx); errors.Is(err, ErrPermissionDenied) {
+			t.Errorf("got %v after an interruption", err)
+		}
+
+		time.AfterFunc(20*time.Second, func() { f.members[1].down.Store(false) })
+		c, err := f.dial(within(t, 30*time.Second))
+		wantResult(t, err, nil)
+		c.Close()
+	})
 }
 
 // Each letter stands for a member. It has a leader, has none, or refuses connections.

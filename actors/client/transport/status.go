@@ -150,11 +150,7 @@ func (s *survey) result(ctx context.Context) (*pb.ClusterStatus, error) {
 		return nil, s.rejection
 	}
 	if s.best == nil {
-		failures := make(map[string]error)
-		for e, err := range s.failures {
-			failures[e.address] = err
-		}
-		return nil, fmt.Errorf("%w (%s)", timing.ContextError(ctx), describeEndpoints(s.cfg, failures, s.resolver))
+		return nil, s.canceledError(ctx)
 	}
 
 	distinct := make(map[string]bool)
@@ -170,6 +166,21 @@ func (s *survey) result(ctx context.Context) (*pb.ClusterStatus, error) {
 			"correct the addresses, or stop the servers that should not be running", strings.Join(found, ", "))
 	}
 	return s.best, nil
+}
+
+// canceledError returns the error of a survey that had no result when ctx was done.
+func (s *survey) canceledError(ctx context.Context) error {
+	failures := make(map[string]error)
+	rejected := false
+	for e, err := range s.failures {
+		noteFailure(failures, e.address, err)
+		rejected = rejected || ReasonOf(err) == pb.Reason_REASON_UNAUTHENTICATED
+	}
+	err := fmt.Errorf("%w (%s)", timing.ContextError(ctx), describeEndpoints(s.cfg, failures, s.resolver))
+	if rejected {
+		return blameCredentials(err)
+	}
+	return err
 }
 
 // lookupError returns an error if an endpoint has not responded because of the DNS.

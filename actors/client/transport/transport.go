@@ -57,6 +57,9 @@ func (d Dialer) Dial(ctx context.Context, cfg Config) (*Client, error) {
 	c.network.anyMember = d.AnyMember
 	if _, err := c.verifiedConn(ctx); err != nil {
 		c.Close()
+		if c.network.onlyRejected() {
+			err = blameCredentials(err)
+		}
 		return nil, fmt.Errorf("dial %s: %w", strings.Join(cfg.Endpoints, ","), err)
 	}
 	return c, nil

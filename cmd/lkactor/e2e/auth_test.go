@@ -27,6 +27,22 @@ func TestCommandsWithPrefixRole(t *testing.T) {
 	sh.run("lkactor revoke a/1 --session "+label, 0, "Revoked a/1")
 }
 
+func TestWrongAPIKeyWhileAnAddressIsDown(t *testing.T) {
+	t.Parallel()
+	sh := newShell(t)
+	sh.run("lkactor key create ops --role admin --auth-file auth.yaml >ops; echo wrong >wrong", 0, "")
+	_, address := sh.serve("--memory --auth-file auth.yaml")
+	flags := " --server 127.0.0.1:1," + address + " --api-key-file "
+	for _, command := range []string{"run --lock a", "locks", "cluster status", "cluster remove a"} {
+		script := "lkactor " + command + flags + "wrong --connect-timeout 500ms"
+		if command == "run --lock a" {
+			script += " -- true"
+		}
+		sh.await(script+" || echo $?", `(?s)authentication failed.*invalid API key.*\n77\n$`)
+	}
+	sh.run("lkactor locks"+flags+"ops", 0, "")
+}
+
 func TestAuthFileReload(t *testing.T) {
 	t.Parallel()
 	sh := newShell(t)

@@ -211,6 +211,8 @@ class Dispatcher:
         self._open_at = 0.0  # an overloaded service has asked for no new sessions until then
         self._refusals = 0
         self._rejections: Counter[Endpoint] = Counter()
+        self._ever_rejected = False
+        self._ever_accepted = False  # even by a member without a leader
 
         self._searching = False
         self._probe_next = self._current
@@ -253,6 +255,10 @@ class Dispatcher:
                 texts.append(text)
         current = self._current
         return "; ".join(texts) or f"{current.address}: {current.describe_silence()}"
+
+    def only_rejected(self) -> bool:
+        """Report whether a member has rejected the credentials, and none has accepted them."""
+        return self._ever_rejected and not self._ever_accepted
 
     def _problem_at(self, endpoint: Endpoint) -> str:
         """Return what is wrong with an endpoint, or "" if nothing is known."""
@@ -473,6 +479,8 @@ class Dispatcher:
         call = attempt.calls.pop(index, None)
         if isinstance(outcome, Failure) and outcome.reason not in FINAL_ERRORS:
             attempt.failure = outcome
+            if outcome.from_member and outcome.reason != "UNAUTHENTICATED":
+                self._ever_accepted = True
             if call and call.attempt is attempt and not call.done:
                 self._retry(attempt, call, outcome)
             return
@@ -636,6 +644,7 @@ class Dispatcher:
 
     def _succeeded(self, attempt: _Attempt) -> None:
         """Learn that a member works, which ends a search."""
+        self._ever_accepted = True
         self._errors.clear()
         self._rejections.clear()
         self.fastest = min(self.fastest, now() - attempt.connection.posted)
@@ -669,6 +678,7 @@ class Dispatcher:
 
     def _rejected(self, attempt: _Attempt, failure: Failure) -> None:
         """Reload the credentials, and fail the waiting calls if that has not helped."""
+        self._ever_rejected = True
         self._credentials.reload()
         attempt.connection.close()
         self._close_idle(attempt.endpoint)

@@ -254,7 +254,7 @@ class Session:
         if now() > deadline + MAX_WAIT:  # the process was stalled, and a response may be waiting
             await self._wait_until_opened(wait, now() + MAX_WAIT)
         if not self._opened.is_set():
-            raise self._transport.unavailable(self._open_failure)
+            raise self._transport.timed_out(self._open_failure)
         if self._open_error:
             raise self._open_error
 

@@ -73,10 +73,18 @@ class Transport:
             return call.result
         if unresolved and call.lane is Lane.WRITES:
             raise errors.OutcomeUnknownError(f"{call.method} at {self._server}: timed out")
-        raise self.unavailable(call.error)
+        raise self.timed_out(call.error)
+
+    def timed_out(self, error: str) -> errors.Error:
+        """Return the exception for a call that has timed out. error is its last one, if any."""
+        if not self._dispatcher.only_rejected():
+            return self.unavailable(error)
+        # The members that are down might have accepted the credentials, so the call has waited.
+        text = f"rejected by every member at {self._server} that has responded: {self.problem(error)}"
+        return errors.PermissionDeniedError(text)
 
     def unavailable(self, error: str) -> errors.UnavailableError:
-        """Return the exception for a call that has timed out. error is its last one, if any."""
+        """Return the exception for an outage. error is the last one of a call, if any."""
         return errors.UnavailableError(f"cannot reach the lock service at {self._server}: {self.problem(error)}")
 
     def problem(self, error: str) -> str:

@@ -63,6 +63,7 @@ class Failure(NamedTuple):
     reason: str  # as in the schema, without REASON_; TRANSIENT stands for a transient limit
     text: str
     retry_after: float = 0  # seconds; set if the service is overloaded
+    from_member: bool = False  # rather than from the network or a proxy
 
 
 Outcomes = dict[int, Message | Failure]  # by index of the request
@@ -235,7 +236,7 @@ def _decode_batch(line: bytearray, requests: list[tuple[str, bytes]]) -> Outcome
 def _decode_error(error: Message) -> Failure:
     reason = "TRANSIENT" if error.get("transient") else error.get("reason", "OUTCOME_UNKNOWN")
     retry_after = parse_duration(error.get("retryAfter") or "0s")
-    return Failure(reason.removeprefix("REASON_"), error.get("message", ""), retry_after)
+    return Failure(reason.removeprefix("REASON_"), error.get("message", ""), retry_after, from_member=True)
 
 
 def _decode_failure(status: int, headers: dict[str, str], text: str) -> Failure:
@@ -246,7 +247,7 @@ def _decode_failure(status: int, headers: dict[str, str], text: str) -> Failure:
         transient = any(detail.get("debug", {}).get("transient") for detail in body.get("details", []))
     reason = "TRANSIENT" if transient else headers["lkactor-reason"].removeprefix("REASON_")
     seconds = headers.get("retry-after", "")
-    return Failure(reason, body.get("message", ""), int(seconds) if seconds.isdecimal() else 0)
+    return Failure(reason, body.get("message", ""), int(seconds) if seconds.isdecimal() else 0, from_member=True)
 
 
 def _is_certificate_error(error: Exception) -> bool:

@@ -311,6 +311,27 @@ def test_client_gives_up_once_most_members_have_rejected_it_twice(sim, rejecting
     assert all(post.connection.closed for post in sim.posts if post.member in rejecting)
 
 
+@pytest.mark.parametrize("members", ["ab", "ba", "abc"])
+@pytest.mark.parametrize("frozen", [False, True])
+@pytest.mark.parametrize("call", [lambda client: client.read("a", "k"), lambda client: client.acquire("a")])
+def test_member_that_is_down_does_not_hide_a_rejection(sim, members, frozen, call):
+    sim.always = {"a": Reject("UNAUTHENTICATED"), "b": FROZEN, "c": FROZEN}
+    sim.down = set() if frozen else {"b", "c"}
+    pytest.raises(lkactor.PermissionDeniedError, call, sim.client(members)).match("UNAUTHENTICATED")
+
+
+def test_rejected_client_waits_for_a_member_that_is_down(sim):
+    sim.always["a"] = Reject("UNAUTHENTICATED")
+    sim.down = {"b"}
+    sim.after(20, sim.down.clear)
+    client = sim.client("ab")
+    client.read("a", "k")
+
+    # The credentials have worked, so the member that rejects them is to blame.
+    sim.always["b"] = FROZEN
+    pytest.raises(lkactor.UnavailableError, client.read, "a", "k")
+
+
 def test_rejection_closes_idle_connections_and_each_call_gets_a_second_attempt(sim):
     client = sim.client()
     for method in "Read", "Release", "KeepAlive":

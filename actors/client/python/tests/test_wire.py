@@ -116,7 +116,7 @@ def test_error_of_a_proxy(status, reason):
 @pytest.mark.parametrize("header, seconds", [("3", 3), ("Fri, 31 Dec 1999 23:59:59 GMT", 0)])
 def test_retry_after(header, seconds):
     text = response({"message": "busy"}, 503, f"Lkactor-Reason: REASON_NOT_LOGGED\r\nRetry-After: {header}\r\n")
-    assert Canned(text).exchange() == Failure("NOT_LOGGED", "busy", seconds)
+    assert Canned(text).exchange() == Failure("NOT_LOGGED", "busy", seconds, from_member=True)
 
 
 @pytest.mark.parametrize("piece", [1, 1000])
@@ -126,7 +126,7 @@ def test_batch_is_decoded_line_by_line(piece):
     lines = [{"items": []}, {"items": items}, {"items": [{"response": {"read": {}}}]}]
     connection = Canned(response("\n".join(map(json.dumps, lines))), piece)
     assert connection.exchange([READ] * 4) is None
-    failures = {1: ("NOT_LOGGED", "busy", 1.5), 2: ("TRANSIENT", "", 0), 3: ("OUTCOME_UNKNOWN", "", 0)}
+    failures = {1: ("NOT_LOGGED", "busy", 1.5, True), 2: ("TRANSIENT", "", 0, True), 3: ("OUTCOME_UNKNOWN", "", 0, True)}
     assert connection.outcomes == [{}, failures, {0: {}}]
 
 
