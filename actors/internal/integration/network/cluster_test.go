@@ -10,7 +10,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -35,7 +34,7 @@ const (
 type transport string
 
 const (
-	// With withTLS, jobs use the members' names, as "lkactor cluster init" sets it up.
+	// With withTLS, jobs use the members' names.
 	withTLS transport = "TLS"
 	// Clients send plaintext only to loopback addresses. With plain, the jobs' hosts therefore
 	// translate one of those to each member's address, and only the members use the DNS.
@@ -62,6 +61,7 @@ type cluster struct {
 	dir         string // the output of "lkactor cluster init"
 	members     []*member
 	nameServers []*host
+	zone        zone
 	operator    *host // from which the test itself calls the members
 	apiKey      string
 	jobs        []*job
@@ -82,52 +82,58 @@ func startCluster(t *testing.T, transport transport, g geography) *cluster {
 	c := &cluster{router: newRouter(t, g), transport: transport, dir: filepath.Join(t.TempDir(), "cluster")}
 	c.operator = c.addHost(supportRole)
 	c.nameServers = []*host{c.addHost(supportRole), c.addHost(supportRole)}
-	addresses := make(map[string][]netip.Addr)
-	var list []string
-	for i, name := range []string{"a", "b", "c"} {
-		m := &member{
-			host:     c.addHost(memberRole),
-			name:     name,
-			loopback: fmt.Sprint("127.0.1.", i+1),
-			jobHost:  c.addHost(jobRole),
-		}
-		c.members = append(c.members, m)
-		addresses[m.hostname()] = []netip.Addr{m.ip}
-		addresses[sharedName] = append(addresses[sharedName], m.ip)
-		list = append(list, name+"="+m.hostname())
-	}
 	for _, server := range c.nameServers {
-		server.serveDNS(addresses)
+		server.serveDNS(&c.zone)
 	}
-	c.operator.run(fmt.Sprintf("%q cluster init %q --members %s", lkactor, c.dir, strings.Join(list, ",")), "")
+	c.operator.useNameServers(c.nameServers)
+	for i, name := range []string{"a", "b", "c"} {
+		m := c.newMember(name)
+		m.loopback = fmt.Sprint("127.0.1.", i+1)
+		c.members = append(c.members, m)
+	}
+	c.zone.set(sharedName, c.members...)
+	command := fmt.Sprintf("%q cluster init %q --members %s", lkactor, c.dir, memberList(c.members))
 	if transport == oneName {
-		c.certifySharedName()
+		command += " --shared-name " + sharedName
 	}
+	c.operator.run(command, "")
 	c.apiKey = strings.TrimSpace(c.readFile("admin/api.key"))
 
 	for _, m := range c.members {
-		m.useNameServers(c.nameServers)
-		m.jobHost.useNameServers(c.nameServers)
 		if transport == plain {
 			c.translateLoopback(m.jobHost)
 		}
-		// The data is in memory, so that other tests' use of the disk cannot cause an election.
-		data := filepath.Join(c.dir, m.name, "lkactor.data")
-		check(t, os.Mkdir(data, 0o700))
-		m.mount("tmpfs", data, "tmpfs", 0)
+		c.createData(m)
 		c.startMember(m)
 	}
 	c.awaitReady(c.members...)
 	return c
 }
 
-// certifySharedName gives all members a server certificate for sharedName, from a new CA.
-func (c *cluster) certifySharedName() {
-	c.operator.run(fmt.Sprintf("%q cluster init %q --members a=%s", lkactor, c.dir+"/shared", sharedName), "")
-	c.operator.run(fmt.Sprintf("cd %q && cp shared/admin/ca.pem admin", c.dir), "")
-	for _, m := range c.members {
-		c.operator.run(fmt.Sprintf("cd %q && cp shared/a/server.* %s", c.dir, m.name), "")
+// newMember returns a member that has its hosts and its name in the DNS, but no files yet.
+func (c *cluster) newMember(name string) *member {
+	m := &member{host: c.addHost(memberRole), name: name, jobHost: c.addHost(jobRole)}
+	m.useNameServers(c.nameServers)
+	m.jobHost.useNameServers(c.nameServers)
+	c.zone.set(m.hostname(), m)
+	return m
+}
+
+// memberList returns the value of --members.
+func memberList(members []*member) string {
+	var list []string
+	for _, m := range members {
+		list = append(list, m.name+"="+m.hostname())
 	}
+	return strings.Join(list, ",")
+}
+
+// createData creates a member's data directory in memory, so that other tests' use of the disk
+// cannot cause an election.
+func (c *cluster) createData(m *member) {
+	data := filepath.Join(c.dir, m.name, "lkactor.data")
+	check(c.t, os.Mkdir(data, 0o700))
+	m.mount("tmpfs", data, "tmpfs", 0)
 }
 
 func (c *cluster) readFile(name string) string {

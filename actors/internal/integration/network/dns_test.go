@@ -6,12 +6,25 @@ import (
 	"net"
 	"net/netip"
 	"strings"
+	"sync"
 
 	"golang.org/x/net/dns/dnsmessage"
 )
 
-// serveDNS makes h a name server for the given IPv4 addresses, until the end of the test.
-func (h *host) serveDNS(addresses map[string][]netip.Addr) {
+// A zone maps names to IPv4 addresses. It is safe for concurrent use.
+type zone struct{ records sync.Map }
+
+// set gives a name the addresses of these members, in that order.
+func (z *zone) set(name string, members ...*member) {
+	var ips []netip.Addr
+	for _, m := range members {
+		ips = append(ips, m.ip)
+	}
+	z.records.Store(name, ips)
+}
+
+// serveDNS makes h a name server for z, until the end of the test.
+func (h *host) serveDNS(z *zone) {
 	var socket net.PacketConn
 	check(h.t, h.do(func() (err error) {
 		socket, err = net.ListenPacket("udp4", h.ip.String()+":53")
@@ -30,25 +43,25 @@ func (h *host) serveDNS(addresses map[string][]netip.Addr) {
 			if query.Unpack(buffer[:n]) != nil || len(query.Questions) != 1 {
 				continue
 			}
-			if response, err := answer(query, addresses).Pack(); err == nil {
+			if response, err := answer(query, z).Pack(); err == nil {
 				socket.WriteTo(response, client)
 			}
 		}
 	}()
 }
 
-func answer(query dnsmessage.Message, addresses map[string][]netip.Addr) *dnsmessage.Message {
+func answer(query dnsmessage.Message, z *zone) *dnsmessage.Message {
 	response := &dnsmessage.Message{
 		Header:    dnsmessage.Header{ID: query.ID, Response: true, Authoritative: true, RecursionAvailable: true},
 		Questions: query.Questions,
 	}
 	question := query.Questions[0]
-	ips, found := addresses[strings.TrimSuffix(question.Name.String(), ".")]
+	ips, found := z.records.Load(strings.TrimSuffix(question.Name.String(), "."))
 	switch {
 	case !found:
 		response.RCode = dnsmessage.RCodeNameError
 	case question.Type == dnsmessage.TypeA:
-		for _, ip := range ips {
+		for _, ip := range ips.([]netip.Addr) {
 			response.Answers = append(response.Answers, dnsmessage.Resource{
 				Header: dnsmessage.ResourceHeader{Name: question.Name, Class: question.Class},
 				Body:   &dnsmessage.AResource{A: ip.As4()},

@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/leasekeeper/lkactor/actors/certs"
@@ -21,11 +23,12 @@ const (
 	adminFolder = "admin"
 	adminUser   = "admin"
 
-	authFile      = "auth.yaml"
-	apiKeyFile    = "api.key"
-	membersFile   = "members"
-	clientEnvFile = "client.env"
-	memberEnvFile = "lkactor.env"
+	authFile       = "auth.yaml"
+	apiKeyFile     = "api.key"
+	membersFile    = "members"
+	sharedNameFile = "shared-name"
+	clientEnvFile  = "client.env"
+	memberEnvFile  = "lkactor.env"
 )
 
 // listVariable matches the lines of a member's environment file that follow from the member list.
@@ -53,15 +56,17 @@ func (f folder) write(path string) error {
 type setup struct {
 	dir     string
 	members []member
-	auth    []byte
+	// sharedName is a DNS name with the addresses of all members, or empty if clients list them.
+	sharedName string
+	auth       []byte
 	// Clients trust serverCA, and members trust clusterCA. They are separate because a certificate
 	// from clusterCA controls every lock.
 	serverCA, clusterCA *authority
 }
 
 // createSetup creates the admin's folder and those of the members. None of them may exist.
-func createSetup(dir string, members []member) (s *setup, err error) {
-	s = &setup{dir: dir, members: members}
+func createSetup(dir string, members []member, sharedName string) (s *setup, err error) {
+	s = &setup{dir: dir, members: members, sharedName: sharedName}
 	s.serverCA, err = newAuthority("lkactor server CA")
 	if err != nil {
 		return nil, err
@@ -132,6 +137,14 @@ func readSetup(dir string) (*setup, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", s.adminPath(membersFile), err)
 	}
+	name, err := readIfExists(s.adminPath(sharedNameFile))
+	if err != nil {
+		return nil, err
+	}
+	s.sharedName = strings.TrimSpace(string(name))
+	if err := checkSharedName(s.sharedName, s.members); err != nil {
+		return nil, fmt.Errorf("%s: %w", s.adminPath(sharedNameFile), err)
+	}
 	s.auth, err = os.ReadFile(s.adminPath(authFile))
 	if err != nil {
 		return nil, err
@@ -160,6 +173,9 @@ func (s *setup) write() error {
 		membersFile:   []byte(formatMembers(s.members) + "\n"),
 		clientEnvFile: clientEnv,
 	}}
+	if s.sharedName != "" {
+		folders[adminFolder][sharedNameFile] = []byte(s.sharedName + "\n")
+	}
 	for _, m := range s.members {
 		folders[m.name], err = s.memberFolder(m)
 		if err != nil {
@@ -193,10 +209,16 @@ func (s *setup) memberFolder(m member) (folder, error) {
 	}
 
 	// The loopback names are for local probes and for port forwarding.
-	server, err := s.serverCA.issue(m.name, []string{m.host, "localhost", "127.0.0.1"}, x509.ExtKeyUsageServerAuth)
+	hosts := []string{m.host, "localhost", "127.0.0.1"}
+	if s.sharedName != "" {
+		hosts = append(hosts, s.sharedName)
+	}
+	server, err := s.serverCA.issue(m.name, hosts, x509.ExtKeyUsageServerAuth)
 	if err != nil {
 		return nil, err
 	}
+	// Any member will do for a client, but members must tell each other apart, so their certificates
+	// for each other lack the shared name.
 	peer, err := s.clusterCA.issue(m.name, []string{m.host}, x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth)
 	if err != nil {
 		return nil, err
@@ -245,21 +267,24 @@ func (s *setup) memberEnvironment(m member, old string) []byte {
 	return []byte(strings.Join(lines, "\n") + "\n")
 }
 
+// clientServers returns the value of LKACTOR_SERVER.
+func (s *setup) clientServers() string {
+	if s.sharedName != "" {
+		return net.JoinHostPort(s.sharedName, strconv.Itoa(s.members[0].clientPort()))
+	}
+	return formatClientAddresses(s.members)
+}
+
 // clientEnvironment returns a shell script that connects lkactor to the cluster as the admin.
 func (s *setup) clientEnvironment() ([]byte, error) {
 	dir, err := filepath.Abs(s.adminPath(""))
 	if err != nil {
 		return nil, err
 	}
-	var servers []string
-	for _, m := range s.members {
-		servers = append(servers, m.clientAddress())
-	}
-	serverList := strings.Join(servers, ",")
 	caPath := filepath.Join(dir, "ca.pem")
 	keyPath := filepath.Join(dir, apiKeyFile)
 	return fmt.Appendf(nil, "export LKACTOR_SERVER=%s\nexport LKACTOR_CA=%s\nexport LKACTOR_API_KEY_FILE=%s\n",
-		shellQuote(serverList), shellQuote(caPath), shellQuote(keyPath)), nil
+		shellQuote(s.clientServers()), shellQuote(caPath), shellQuote(keyPath)), nil
 }
 
 var shellWord = lazyRegexp(`^[\w./:,-]+$`)

@@ -13,10 +13,14 @@ import (
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 )
 
-const membersUsage = "`LIST` of all members: a=HOST,b=HOST,c=HOST"
+const (
+	membersUsage    = "`LIST` of all members: a=HOST,b=HOST,c=HOST"
+	sharedNameUsage = "DNS `NAME` with the addresses of all members"
+)
 
 func newInit() *cobra.Command {
 	var list []string
+	var sharedName string
 	cmd := &cobra.Command{
 		Use:   "init DIR --members LIST",
 		Short: "Create the files for a secure cluster or server",
@@ -27,13 +31,19 @@ and a client environment. Nothing is overwritten.
 HOST is the name or IP address at which members and clients reach a member. It
 listens on port 7421 for members and on 7411 for clients, and further members on
 the same host get the next ports. All loopback addresses count as one host. With
-HOST:PORT, it listens on PORT for members and on PORT-10 for clients.`,
-		Example: `  lkactor cluster init locks --members a=locks-1,b=locks-2,c=locks-3
+HOST:PORT, it listens on PORT for members and on PORT-10 for clients.
+
+Use --shared-name for a cluster on several machines, and give that name the
+addresses of all members in your DNS. Every member's server certificate includes
+it, so clients need no other name, and keep working when members are replaced.`,
+		Example: `  lkactor cluster init locks --members a=locks-1,b=locks-2,c=locks-3 \
+    --shared-name locks.example.com
   lkactor cluster init trial --members a=localhost,b=localhost,c=localhost
   lkactor cluster init single --members a=locks.example.com`,
 		Args: cli.ExactArgs(1, "one directory"),
 	}
 	cmd.Flags().StringArrayVar(&list, "members", nil, membersUsage)
+	cmd.Flags().StringVar(&sharedName, "shared-name", "", sharedNameUsage)
 	out := cli.NewReporter(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		if len(list) == 0 {
@@ -43,7 +53,10 @@ HOST:PORT, it listens on PORT for members and on PORT-10 for clients.`,
 		if err != nil {
 			return cli.Exitf(cli.ExitUsage, "--members: %w", err)
 		}
-		s, err := createSetup(args[0], members)
+		if err := checkSharedName(sharedName, members); err != nil {
+			return &cli.CodeError{Code: cli.ExitUsage, Err: err}
+		}
+		s, err := createSetup(args[0], members, sharedName)
 		if err != nil {
 			return &cli.CodeError{Code: cli.ExitConfig, Err: err}
 		}
@@ -54,6 +67,7 @@ HOST:PORT, it listens on PORT for members and on PORT-10 for clients.`,
 
 func newUpdate() *cobra.Command {
 	var list []string
+	var sharedName string
 	cmd := &cobra.Command{
 		Use:   "update DIR",
 		Short: "Renew the certificates from init, or change its members",
@@ -62,12 +76,17 @@ loads them without a restart.
 
 With --members, also create the folders of new members and write the new list
 to the environment files. Other settings in those files are kept. This changes
-only files: 'lkactor cluster add' and 'remove' change the running cluster.`,
+only files: 'lkactor cluster add' and 'remove' change the running cluster.
+
+With --shared-name, add a name for clients to every server certificate, as init
+does. Later updates keep it.`,
 		Example: `  lkactor cluster update locks
-  lkactor cluster update locks --members a=locks-1,b=locks-2,d=locks-4`,
+  lkactor cluster update locks --members a=locks-1,b=locks-2,d=locks-4
+  lkactor cluster update locks --shared-name locks.example.com`,
 		Args: cli.ExactArgs(1, "one directory"),
 	}
 	cmd.Flags().StringArrayVar(&list, "members", nil, membersUsage)
+	cmd.Flags().StringVar(&sharedName, "shared-name", "", sharedNameUsage)
 	out := cli.NewReporter(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		s, err := readSetup(args[0])
@@ -87,10 +106,21 @@ only files: 'lkactor cluster add' and 'remove' change the running cluster.`,
 				return cli.Exitf(cli.ExitUsage, "--members: %w", err)
 			}
 		}
+		addsName := sharedName != "" && sharedName != s.sharedName
+		if addsName && s.sharedName != "" {
+			return cli.Exitf(cli.ExitUsage, "--shared-name: the cluster has the name %s, and jobs that use it would lose "+
+				"their locks; once no client uses it, delete %s and try again", s.sharedName, s.adminPath(sharedNameFile))
+		}
+		if addsName {
+			s.sharedName = sharedName
+		}
+		if err := checkSharedName(s.sharedName, s.members); err != nil {
+			return &cli.CodeError{Code: cli.ExitUsage, Err: err}
+		}
 		if err := s.write(); err != nil {
 			return &cli.CodeError{Code: cli.ExitConfig, Err: err}
 		}
-		return out.Print(s.fields(), "%s", s.stepsAfterUpdate(previous))
+		return out.Print(s.fields(), "%s", s.stepsAfterUpdate(previous, addsName))
 	}
 	return cmd
 }
@@ -131,6 +161,35 @@ func (s *setup) startCommand(m member) string {
 	return command + "  # on " + m.host
 }
 
+func (s *setup) sharedNameStep(members []member) string {
+	return fmt.Sprintf("In your DNS, give %s the addresses of %s.\nClients can then use LKACTOR_SERVER=%s, as %s does.",
+		s.sharedName, formatHosts(members), s.clientServers(), clientEnvFile)
+}
+
+func formatHosts(members []member) string {
+	var hosts []string
+	for _, m := range members {
+		hosts = append(hosts, m.host)
+	}
+	return strings.Join(hosts, ", ")
+}
+
+// clientSteps says how to lead the clients to a changed list of members.
+func (s *setup) clientSteps() []string {
+	variable := "  LKACTOR_SERVER=" + formatClientAddresses(s.members)
+	const reason = "A running job keeps its old list, and loses its locks once those members are gone."
+	if s.sharedName == "" {
+		return []string{"Give every client the new list, and restart those that keep running:", variable, reason}
+	}
+	return []string{
+		fmt.Sprintf("In your DNS, give %s only the addresses of %s, and wait for the record's TTL.",
+			s.sharedName, formatHosts(s.members)),
+		"If a client lists the members instead, give it the new list and restart it:",
+		variable,
+		reason,
+	}
+}
+
 func (s *setup) stepsAfterInit() string {
 	start := "Copy each member's folder to its machine, and start the member there:"
 	if s.members[0].isLoopback() {
@@ -139,9 +198,15 @@ func (s *setup) stepsAfterInit() string {
 	lines := []string{
 		fmt.Sprintf("Wrote %s. Keep %s private: it controls every lock.", s.dir, s.adminPath("")),
 		"The members reach each other at " + formatMembers(s.members) + ".",
-		"",
-		"1. " + start,
 	}
+	switch {
+	case s.sharedName != "":
+		lines = append(lines, s.sharedNameStep(s.members))
+	case len(s.members) > 1 && !s.members[0].isLoopback():
+		lines = append(lines, "Clients must list the members, and follow every change of them. To avoid that, run",
+			"  lkactor cluster update "+shellQuote(s.dir)+" --shared-name NAME")
+	}
+	lines = append(lines, "", "1. "+start)
 	for _, m := range s.members {
 		lines = append(lines, "     "+s.startCommand(m))
 	}
@@ -155,7 +220,7 @@ func (s *setup) stepsAfterInit() string {
 	return strings.Join(lines, "\n")
 }
 
-func (s *setup) stepsAfterUpdate(previous []member) string {
+func (s *setup) stepsAfterUpdate(previous []member, addsName bool) string {
 	lines := []string{"Wrote new certificates to " + s.dir + ". Copy each member's *.pem and *.key to its machine."}
 	switch {
 	case len(previous) > 1 && len(s.members) == 1:
@@ -164,8 +229,11 @@ func (s *setup) stepsAfterUpdate(previous []member) string {
 	case !slices.Equal(previous, s.members):
 		lines = append(lines, "The list has changed, so copy "+memberEnvFile+" too, and a new member's whole folder.")
 	}
+	if addsName {
+		lines = append(lines, s.sharedNameStep(previous))
+	}
 
-	var changes []string
+	var additions []string
 	for _, m := range s.members {
 		if slices.Contains(previous, m) {
 			continue
@@ -176,7 +244,7 @@ func (s *setup) stepsAfterUpdate(previous []member) string {
 		}
 		lines = append(lines, "Start "+m.name+" on an empty data directory:", "  "+s.startCommand(m))
 		address := shellQuote(m.address())
-		changes = append(changes, fmt.Sprintf("  lkactor cluster %s %s %s", action, m.name, address))
+		additions = append(additions, fmt.Sprintf("  lkactor cluster %s %s %s", action, m.name, address))
 	}
 	if len(previous) == 1 && len(s.members) > 1 {
 		// With the full list, it serves nothing until the others have answered.
@@ -186,17 +254,24 @@ func (s *setup) stepsAfterUpdate(previous []member) string {
 	var removed []string
 	for _, m := range previous {
 		if !hasName(s.members, m.name) {
-			changes = append(changes, "  lkactor cluster remove "+m.name)
 			removed = append(removed, m.name)
 		}
 	}
 
-	if len(changes) > 0 {
-		envPath := s.adminPath(clientEnvFile)
-		lines = append(lines, "Then change the running cluster:", "  . "+shellQuote(envPath))
-		lines = append(lines, changes...)
+	// The clients must know the new members before the old ones leave.
+	loadEnv := "  . " + shellQuote(s.adminPath(clientEnvFile))
+	if len(additions) > 0 {
+		lines = append(lines, "Then change the running cluster:", loadEnv)
+		lines = append(lines, additions...)
+	}
+	if len(additions) > 0 || len(removed) > 0 {
+		lines = append(lines, s.clientSteps()...)
 	}
 	if len(removed) > 0 {
+		lines = append(lines, "Only then remove the old members:", loadEnv)
+		for _, name := range removed {
+			lines = append(lines, "  lkactor cluster remove "+name)
+		}
 		lines = append(lines, "The leader cannot be removed; use 'lkactor cluster transfer-leader' first.")
 	}
 	for _, name := range removed {

@@ -46,6 +46,35 @@ func copyFile(t *testing.T, from, to string) {
 	must(t, os.WriteFile(to, data, 0o600))
 }
 
+func TestSharedNameIsOnlyInServerCertificates(t *testing.T) {
+	const name = "locks.example.com"
+	t.Chdir(t.TempDir())
+	wantName := func(dir string, members ...string) {
+		t.Helper()
+		for _, m := range members {
+			for file, want := range map[string]bool{"server": true, "member": false} {
+				base := filepath.Join(dir, m, file)
+				pair, err := tls.LoadX509KeyPair(base+".pem", base+".key")
+				must(t, err)
+				must(t, pair.Leaf.VerifyHostname("host-"+m))
+				if got := pair.Leaf.VerifyHostname(name) == nil; got != want {
+					t.Errorf("%s.pem has the names %v", base, pair.Leaf.DNSNames)
+				}
+			}
+		}
+	}
+	runCluster(t, "init", "first", "--members", "a=host-a,b=host-b,c=host-c", "--shared-name", name)
+	wantName("first", "a", "b", "c")
+	runCluster(t, "update", "first", "--members", "a=host-a,b=host-b,d=host-d")
+	wantName("first", "a", "b", "d")
+
+	runCluster(t, "init", "later", "--members", "a=host-a,b=host-b")
+	runCluster(t, "update", "later", "--shared-name", name)
+	wantName("later", "a", "b")
+	runCluster(t, "update", "later")
+	wantName("later", "a", "b")
+}
+
 func TestLoadTLSNamesTheBadFile(t *testing.T) {
 	tests := map[string]func(t *testing.T){
 		"open ours/a/member.key": func(t *testing.T) {

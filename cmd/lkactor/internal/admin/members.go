@@ -56,6 +56,15 @@ func formatMembers(members []member) string {
 	return strings.Join(entries, ",")
 }
 
+// formatClientAddresses returns the list in the form that --server accepts.
+func formatClientAddresses(members []member) string {
+	var addresses []string
+	for _, m := range members {
+		addresses = append(addresses, m.clientAddress())
+	}
+	return strings.Join(addresses, ",")
+}
+
 // parseMembers parses a list of NAME=HOST[:PORT]. A member without a port keeps the one that it has
 // in previous, or else gets the first one that no other member uses on its machine.
 func parseMembers(list string, previous []member) ([]member, error) {
@@ -133,6 +142,28 @@ func checkMembers(members []member) error {
 					"and all loopback addresses count as one host",
 					other.name, m.name, clientPortOffset)
 			}
+		}
+	}
+	return nil
+}
+
+// checkSharedName returns an error unless clients can reach all members at that name, or it is empty.
+func checkSharedName(name string, members []member) error {
+	if name == "" {
+		return nil
+	}
+	if !hostPattern().MatchString(name) || net.ParseIP(name) != nil {
+		return fmt.Errorf("the shared name %q must be a DNS name without a port, such as locks.example.com", name)
+	}
+	first := members[0]
+	for _, m := range members {
+		if m.port != first.port {
+			return fmt.Errorf("clients use one port for the shared name %s, but %s listens on %d and %s on %d; "+
+				"give each member its own host and the same port", name, first.name, first.clientPort(), m.name, m.clientPort())
+		}
+		if strings.EqualFold(m.host, name) {
+			return fmt.Errorf("the shared name %s is also the host of %s, which must lead to that member alone; "+
+				"use two different names", name, m.name)
 		}
 	}
 	return nil
