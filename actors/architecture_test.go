@@ -151,7 +151,8 @@ func TestTransportDoesNotDependOnTheClient(t *testing.T) {
 			continue
 		}
 		for _, name := range s.imports {
-			if strings.HasPrefix(name, module+"actors") && !strings.Contains(name, "/internal/") {
+			isHelper := strings.Contains(name, "/internal/") || name == module+"actors/certs"
+			if strings.HasPrefix(name, module+"actors") && !isHelper {
 				t.Errorf("%s must not import %s", s.path, name)
 			}
 		}

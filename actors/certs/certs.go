@@ -1,5 +1,5 @@
-// Package certs names and parses the certificate files that package durable and the lkactor command
-// share. The package is plumbing, with no compatibility promise.
+// Package certs names and parses the certificate files that package durable, the client and the
+// lkactor command share. The package is plumbing, with no compatibility promise.
 package certs
 
 import (
