@@ -126,7 +126,11 @@ def test_batch_is_decoded_line_by_line(piece):
     lines = [{"items": []}, {"items": items}, {"items": [{"response": {"read": {}}}]}]
     connection = Canned(response("\n".join(map(json.dumps, lines))), piece)
     assert connection.exchange([READ] * 4) is None
-    failures = {1: ("NOT_LOGGED", "busy", 1.5, True), 2: ("TRANSIENT", "", 0, True), 3: ("OUTCOME_UNKNOWN", "", 0, True)}
+    failures = {
+        1: Failure("NOT_LOGGED", "busy", 1.5, from_member=True),
+        2: Failure("TRANSIENT", "", from_member=True),
+        3: Failure("OUTCOME_UNKNOWN", "", from_member=True),
+    }
     assert connection.outcomes == [{}, failures, {0: {}}]
 
 

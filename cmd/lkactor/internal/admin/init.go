@@ -39,7 +39,7 @@ it, so clients need no other name, and keep working when members are replaced.`,
 		Example: `  lkactor cluster init locks --members a=locks-1,b=locks-2,c=locks-3 \
     --shared-name locks.example.com
   lkactor cluster init trial --members a=localhost,b=localhost,c=localhost
-  lkactor cluster init single --members a=locks.example.com`,
+  lkactor cluster init one --members a=locks-1 --shared-name locks.example.com`,
 		Args: cli.ExactArgs(1, "one directory"),
 	}
 	cmd.Flags().StringArrayVar(&list, "members", nil, membersUsage)

@@ -147,7 +147,7 @@ func checkMembers(members []member) error {
 	return nil
 }
 
-// checkSharedName returns an error unless clients can reach all members at that name, or it is empty.
+// checkSharedName returns an error if name is set, but cannot stand for all members.
 func checkSharedName(name string, members []member) error {
 	if name == "" {
 		return nil
