@@ -53,7 +53,7 @@ type lane struct {
 // A bar is a lease, the wait for one, or an outage.
 type bar struct {
 	Client string  `json:"client"`
-	Color  int     `json:"color"` // an index into the palette in chart.css
+	Color  int     `json:"color"` // an index into the palette in colors.css
 	Label  string  `json:"label"`
 	Wait   bool    `json:"wait,omitzero"`
 	Shared bool    `json:"shared,omitzero"`
@@ -117,7 +117,7 @@ var symbols = []symbol{
 	{trace.LeaderChanged, "new leader or restart", "M0 7V-7L7-4L0-1"},
 }
 
-// paletteSize is the number of client colors in chart.css.
+// paletteSize is the number of client colors in colors.css.
 const paletteSize = 8
 
 func symbolFor(kind trace.Kind) (symbol, bool) {

@@ -40,7 +40,7 @@ func (c *Chart) WriteHTML(w io.Writer) error {
 		d3 += asset("vendor/d3-"+name+".min.js") + "\n"
 	}
 	script := asset("timeline.js")
-	style := asset("chart.css") + asset("page.css")
+	style := asset("colors.css") + asset("chart.css") + asset("page.css")
 	policy := fmt.Sprintf("default-src 'none'; base-uri 'none'; script-src %s %s; style-src %s",
 		hashSource(d3), hashSource(script), hashSource(style))
 

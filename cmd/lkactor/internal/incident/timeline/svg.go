@@ -6,8 +6,10 @@ import (
 	"html"
 	"io"
 	"math"
+	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -68,7 +70,7 @@ func (c *Chart) WriteSVG(w io.Writer) error {
 	height := y + rowHeight
 
 	_, err = fmt.Fprintf(w, svgTemplate, svgWidth, height, html.EscapeString(l.Title),
-		asset("chart.css"), back.Bytes(), front.Bytes())
+		svgStyle(), back.Bytes(), front.Bytes())
 	return err
 }
 
@@ -78,6 +80,27 @@ const svgTemplate = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %.0f %
 <rect class="background" width="100%%" height="100%%"/>
 %s%s</svg>
 `
+
+// svgStyle returns the chart's style sheet without CSS variables, because renderers such as librsvg
+// lack them and would draw everything in black. Those renderers also ignore the media query, so
+// they show the light theme.
+func svgStyle() string {
+	const darkQuery = "@media (prefers-color-scheme: dark)"
+	light, dark, _ := strings.Cut(asset("colors.css"), darkQuery)
+	rules := asset("chart.css")
+	return fmt.Sprintf("%s%s {\n%s}\n", expandVariables(rules, light), darkQuery, expandVariables(rules, dark))
+}
+
+var variableDefinition = regexp.MustCompile(`(--\w+): ([^;]+);`)
+
+// expandVariables replaces the CSS variables in rules with the values that theme defines.
+func expandVariables(rules, theme string) string {
+	for _, match := range variableDefinition.FindAllStringSubmatch(theme, -1) {
+		name, value := match[1], match[2]
+		rules = strings.ReplaceAll(rules, "var("+name+")", value)
+	}
+	return rules
+}
 
 // drawLane draws a lane that starts at top, and returns where it ends.
 func (c *canvas) drawLane(l *lane, top float64) float64 {

@@ -96,6 +96,23 @@ func TestSVGIsWellFormed(t *testing.T) {
 	}
 }
 
+// Renderers other than browsers draw a color that is a CSS variable in black.
+func TestSVGHasLiteralColorsForBothThemes(t *testing.T) {
+	var svg strings.Builder
+	if err := chartOf(t, `[["acquire",0,"a","L",5]]`).WriteSVG(&svg); err != nil {
+		t.Fatal(err)
+	}
+	if strings.Contains(svg.String(), "var(") {
+		t.Errorf("the picture uses a CSS variable:\n%s", &svg)
+	}
+	light, dark, _ := strings.Cut(svg.String(), "@media (prefers-color-scheme: dark)")
+	hasLight := strings.Contains(light, ".background { fill: #fff; }")
+	hasDark := strings.Contains(dark, ".background { fill: #12161b; }")
+	if !hasLight || !hasDark {
+		t.Errorf("want a light background, and a dark one under a media query:\n%s", &svg)
+	}
+}
+
 func TestHTMLEscapesData(t *testing.T) {
 	var page strings.Builder
 	if err := chartOf(t, `[["acquire",0,"</script><b>","{{script}}",5]]`).WriteHTML(&page); err != nil {
