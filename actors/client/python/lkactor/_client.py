@@ -11,7 +11,7 @@ from typing import Any, ClassVar, overload
 
 from ._block import Block, scope
 from ._clock import Waiter, now, run, wait_blocking
-from ._decorator import Decorator, SkippingDecorator, decorate, lock_for_call
+from ._decorator import Decorator, SkippingDecorator, check_not_bare, decorate, lock_for_call
 from ._dispatcher import Call
 from ._lease import Lease
 from ._lock import Lock, check_seconds, in_name_order
@@ -188,6 +188,7 @@ class Client:
         If a job has succeeded for the value, the call is skipped, logs a warning and returns None.
         All other errors, including ReplacedError, are those of lock_all.
         """
+        check_not_bare(lock, sys._getframe(1))
         if once is not None and not callable(once):
             raise TypeError(
                 f"once={once!r} would be the same for every call; "
@@ -217,7 +218,9 @@ class Client:
         items = ["..." if callable(item) else item for item in (lock, *others)]
         first = replace(first_lock(items), latest=1 if callable(latest) else latest, once="..." if once else None)
         options(first, items)
-        return partial(decorate, new_block)
+        callbacks: list[tuple[str, object]] = [("a lock", item) for item in (lock, *others)]
+        callbacks += [("latest", latest), ("once", once)]
+        return partial(decorate, new_block, callbacks)
 
     def acquire(
         self,

@@ -1,12 +1,14 @@
 """Functions that hold locks during each call."""
 
 import inspect
+import math
 import shlex
 from collections.abc import Callable, Coroutine, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import replace
 from functools import partial, wraps
+from types import FrameType, FunctionType
 from typing import Any, ParamSpec, Protocol, TypeVar, overload
 
 from ._block import Block
@@ -70,8 +72,25 @@ def lock_for_call(
     return replace(lock, latest=latest, once=value)
 
 
-def decorate(new_block: Callable[..., Block[dict[str, Lease]]], function: Any = None) -> Callable[..., Any]:
-    """Run each call in the block that new_block returns for its name and arguments."""
+def check_not_bare(lock: object, caller: FrameType) -> None:
+    """Raise TypeError if caller has applied with_lock to a def without naming a lock."""
+    # A job looks like a function that names a lock. The difference is that a decorator runs while
+    # the caller is still executing the def statement.
+    code = getattr(inspect.unwrap(lock), "__code__", None) if callable(lock) else None
+    if code is None or code.co_name == "<lambda>" or code not in caller.f_code.co_consts:
+        return
+    last_line = max(line or 0 for _, _, line in code.co_lines())
+    if code.co_firstlineno <= caller.f_lineno <= last_line:
+        raise TypeError(f'with_lock needs a lock for {code.co_name}; write @client.with_lock("name") above the def')
+
+
+def decorate(
+    new_block: Callable[..., Block[dict[str, Lease]]], callbacks: list[tuple[str, object]], function: Any = None
+) -> Callable[..., Any]:
+    """Run each call in the block that new_block returns for its name and arguments.
+
+    callbacks has the role and the value of each option that may be a function of those arguments.
+    """
     if not callable(function) or isinstance(function, (type, staticmethod)):
         raise TypeError('with_lock needs a lock and a function; write @client.with_lock("name") directly above a def')
     inner = inspect.unwrap(function, stop=_may_be_task)  # another decorator may hide the task
@@ -84,6 +103,8 @@ def decorate(new_block: Callable[..., Block[dict[str, Lease]]], function: Any = 
     name = getattr(function, "__name__", "")
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
         raise _runs_later(function)
+    for role, callback in callbacks:
+        _check_callback(role, callback, function)
 
     @wraps(function)
     def call(*args: Any, **kwargs: Any) -> Any:
@@ -113,6 +134,38 @@ def decorate(new_block: Callable[..., Block[dict[str, Lease]]], function: Any = 
         return None
 
     return call_async if inspect.iscoroutinefunction(function) else call
+
+
+def _check_callback(role: str, callback: object, function: object) -> None:
+    """Raise TypeError if callback would fail in every call of function."""
+    if not inspect.isfunction(callback):
+        return
+    is_async = inspect.iscoroutinefunction(callback) or inspect.isasyncgenfunction(callback)
+    if is_async or inspect.isgeneratorfunction(callback):
+        raise TypeError(
+            f"with_lock cannot get {role} from {callback.__name__}, which returns a generator or awaitable; "
+            "pass a lambda, or a def without async and yield"
+        )
+    if not inspect.isfunction(function):
+        return
+    fewest_accepted, most_accepted = _argument_counts(callback)
+    fewest_passed, most_passed = _argument_counts(function)
+    if fewest_passed > most_accepted or most_passed < fewest_accepted:
+        raise TypeError(
+            f"with_lock gets {role} from {callback.__name__}, which cannot take the arguments of "
+            f"{function.__name__}; give both functions the same parameters"
+        )
+
+
+def _argument_counts(function: FunctionType) -> tuple[int, float]:
+    """Return the fewest and the most arguments that function accepts."""
+    # inspect.signature would look through decorators, which may change the arguments. It can also
+    # fail on an annotation whose type is imported only for type checkers.
+    code = function.__code__
+    parameters = code.co_argcount + code.co_kwonlyargcount
+    defaults = len(function.__defaults__ or ()) + len(function.__kwdefaults__ or ())
+    is_variadic = code.co_flags & (inspect.CO_VARARGS | inspect.CO_VARKEYWORDS)
+    return parameters - defaults, math.inf if is_variadic else parameters
 
 
 def _may_be_task(function: object) -> bool:

@@ -188,6 +188,57 @@ def test_mistakes_are_refused(lkactor_server):
     assert client.read("a", "lkactor.once") is None
 
 
+@pytest.mark.parametrize(
+    "definition",
+    [
+        "@client.with_lock\ndef job(): pass",
+        "@client.with_lock\nasync def job(\n  day,\n):\n  await day",
+        "@functools.cache\n@client.with_lock\ndef job(day):\n  return day",
+        "@client.with_lock\n@functools.cache\ndef job(day):\n  return day",
+        "class Jobs:\n  @client.with_lock\n  def job(self): pass",
+        "def outer():\n  @client.with_lock\n  def job(): return outer\nouter()",
+    ],
+)
+def test_bare_decorator_fails_where_it_is_written(definition):
+    with pytest.raises(TypeError, match=r'needs a lock for job; write @client.with_lock\("name"\)'):
+        exec(definition, {"client": client, "functools": functools})
+
+
+def test_named_function_can_name_the_lock(lkactor_server):
+    def lock_of(table):
+        return f"tables/{table}"
+
+    @client.with_lock(lock_of)
+    def vacuum(table):
+        return client.get_lock("tables/orders").locked
+
+    assert vacuum("orders")
+
+
+def test_functions_that_can_never_work_fail_where_they_are_written():
+    async def coroutine(table, day):
+        return "a"
+
+    def generator(table, day):
+        yield "a"
+
+    def job(table, day, full=False):
+        pass
+
+    for role, decorator in {
+        "a lock": lambda f: client.with_lock("a", f),
+        "latest": lambda f: client.with_lock("a", latest=f),
+        "once": lambda f: client.with_lock("a", once=f),
+    }.items():
+        for function in coroutine, generator:
+            pytest.raises(TypeError, decorator(function), job).match(f"{role} from .* generator or awaitable")
+        for function in lambda day: 1, lambda self, table, day, full: 1:
+            pytest.raises(TypeError, decorator(function), job).match(f"{role} from .* the same parameters")
+        for function in lambda table, day: 1, lambda table, day, full: 1, lambda *_: 1, lambda table, **_: 1:
+            decorator(function)(job)
+        decorator(lambda day: 1)(functools.wraps(job)(lambda day: job("orders", day)))
+
+
 def test_revoke_takes_effect_before_it_returns(lkactor_server):
     with pytest.raises(lkactor.LeaseLostError), client.lock_all(["a", "b"]) as leases:
         lkactor_server.revoke("a")
