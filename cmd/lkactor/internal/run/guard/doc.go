@@ -8,9 +8,10 @@
 //
 // The guard sends SIGTERM when a third of the TTL is left and SIGKILL when a sixth is left. It
 // needs only a clock for that, so the job also ends if the wrapper is killed, stopped or cut off
-// from the service. If the guard is killed, the wrapper kills the job.
+// from the service. If the guard is killed, the wrapper kills the job. SIGTERM goes to the main
+// process first, so that a job whose parent forwards the signal does not get it twice.
 //
 // On Linux the job stays in the caller's process group, so terminals and pipelines work as they do
 // without a wrapper, and the guard tracks descendants as a subreaper. Other systems have no
-// subreapers. There the job gets its own process group, and the guard signals that group.
+// subreapers. There the job gets its own process group, and the guard tracks that group.
 package guard

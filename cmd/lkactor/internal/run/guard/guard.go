@@ -105,7 +105,7 @@ type guard struct {
 	// receive it twice.
 	sigtermForwarded   bool
 	sigtermSentToGroup bool
-	sigtermSentToAll   bool
+	termination        *termination // nil until the guard itself begins to stop the job
 }
 
 // start starts the job and reports whether it is running. If not, g.result says why.
@@ -159,13 +159,14 @@ func (g *guard) wait(updates <-chan update) {
 	}
 }
 
-// apply records a deadline and forwards a signal, unless the job has received it directly.
+// apply records a deadline and forwards a signal to the main process, unless that has it already.
 func (g *guard) apply(u update) {
 	g.deadline = u.Deadline
 	if u.Signal != 0 && g.exitedAt == 0 {
 		delivered := u.ToGroup && g.inGroup(g.job.pid)
-		if !delivered {
-			_ = syscall.Kill(g.recipient(u.Signal), u.Signal)
+		sentByGuard := u.Signal == syscall.SIGTERM && g.termination != nil
+		if !delivered && !sentByGuard {
+			_ = syscall.Kill(g.job.pid, u.Signal)
 		}
 		if u.Signal == syscall.SIGTERM {
 			g.sigtermForwarded = true
@@ -174,16 +175,6 @@ func (g *guard) apply(u update) {
 	if u.Signal == syscall.SIGTERM && u.ToGroup {
 		g.sigtermSentToGroup = true
 	}
-}
-
-// recipient returns the argument for kill(2) that forwards s. A job with its own process group gets
-// SIGTERM as a whole, because the guard could not reach the other processes later without signaling
-// the main one again.
-func (g *guard) recipient(s syscall.Signal) int {
-	if s == syscall.SIGTERM && !sharesGroup {
-		return -g.job.pid
-	}
-	return g.job.pid
 }
 
 func (g *guard) inGroup(pid int) bool {
@@ -239,22 +230,7 @@ func (g *guard) enforce() {
 			_ = syscall.Kill(g.job.pid, syscall.SIGKILL)
 		}
 		g.job.kill()
-	case now >= termAt && !g.sigtermSentToAll:
-		g.sigtermSentToAll = true
-		for _, pid := range g.job.targets() {
-			if !g.receivedSIGTERM(pid) {
-				_ = syscall.Kill(pid, syscall.SIGTERM)
-			}
-			_ = syscall.Kill(pid, syscall.SIGCONT) // a stopped process cannot clean up
-		}
+	case now >= termAt || g.termination != nil:
+		g.terminate(now, killAt)
 	}
-}
-
-// receivedSIGTERM reports whether a process has received a SIGTERM that was sent to the wrapper or
-// its group.
-func (g *guard) receivedSIGTERM(pid int) bool {
-	if g.sigtermForwarded && pid == g.recipient(syscall.SIGTERM) {
-		return true
-	}
-	return g.sigtermSentToGroup && g.inGroup(pid)
 }

@@ -79,8 +79,14 @@ func (*processTree) poll(hasChildren bool) bool { return hasChildren }
 // stopped does nothing, because job control is up to the caller's shell.
 func (*processTree) stopped(syscall.Signal) {}
 
-// targets returns the arguments for kill(2) that reach each process of the job once.
-func (*processTree) targets() []int { return descendants() }
+// processes maps each process of the job to its parent.
+func (*processTree) processes(time.Duration) map[int]int {
+	parents := make(map[int]int)
+	for _, pid := range descendants() {
+		parents[pid] = parentOf(pid)
+	}
+	return parents
+}
 
 func (*processTree) kill() { killDescendants() }
 

@@ -79,6 +79,7 @@ func pending(cat *exec.Cmd) string {
 // This test must not be parallel, because the guard signals all descendants of the process.
 func TestSignalsOfTheGuard(t *testing.T) {
 	const term = "[SIGTERM SIGCONT]"
+	const cont = "[SIGCONT]"
 	const kill = "[SIGKILL]"
 	groupHup := update{Signal: syscall.SIGHUP, ToGroup: true}
 	groupTerm := update{Signal: syscall.SIGTERM, ToGroup: true}
@@ -101,9 +102,9 @@ func TestSignalsOfTheGuard(t *testing.T) {
 		"signal to the group":    {update: groupTerm, main: "[]", child: "[]"},
 		"signal to a left group": {update: groupTerm, leftGroup: true, main: "[SIGTERM]", child: "[]"},
 
-		"the group had SIGTERM": {update: groupTerm, left: 19 * time.Minute, main: "[SIGCONT]", child: "[SIGCONT]"},
-		"a left group had it":   {update: groupTerm, left: 19 * time.Minute, leftGroup: true, main: term, child: term},
-		"the group had SIGHUP":  {update: groupHup, left: 19 * time.Minute, main: term, child: term},
+		"the group had SIGTERM": {update: groupTerm, left: 19 * time.Minute, main: cont, child: cont},
+		"a left group had it":   {update: groupTerm, left: 19 * time.Minute, leftGroup: true, main: term, child: cont},
+		"the group had SIGHUP":  {update: groupHup, left: 19 * time.Minute, main: term, child: cont},
 	} {
 		t.Run(name, func(t *testing.T) {
 			main, child := startCat(), startCat()
@@ -176,13 +177,26 @@ func TestWitnessRemembersSignalsToTheGroup(t *testing.T) {
 	})
 }
 
-func TestEachProcessGetsOneSIGTERM(t *testing.T) {
-	runScenarios(t, []scenario{
-		{
-			name: "the main process first",
-			script: `(trap 'echo child; : >done' TERM; : >ready; idle) & await ready
-				trap 'echo main; left 19m' TERM; kill -TERM $WRAPPER; idle; wait`,
-			want: "main; child; code 0, lost",
-		},
-	})
+// This test must not be parallel, because the guard signals all descendants of the process.
+func TestOtherProcessesGetSIGTERMHalfwayToSIGKILL(t *testing.T) {
+	main, child := startCat(), startCat()
+	defer stopCat(main)
+	defer stopCat(child)
+	g := &guard{job: &processTree{main.Process.Pid}}
+	const start, killAt = time.Hour, time.Hour + 10*time.Minute
+	g.terminate(start, killAt)
+	cleanup := startCat()
+	defer stopCat(cleanup)
+
+	g.terminate(start+5*time.Minute-1, killAt)
+	if got := pending(child); got != "[SIGCONT]" {
+		t.Errorf("before half the time, the child got %s, want only SIGCONT", got)
+	}
+	g.terminate(start+5*time.Minute, killAt)
+	if got := pending(child); got != "[SIGTERM SIGCONT]" {
+		t.Errorf("after half the time, the child got %s, want SIGTERM too", got)
+	}
+	if got := pending(cleanup); got != "[]" {
+		t.Errorf("a process that started after the first SIGTERM got %s, want nothing", got)
+	}
 }

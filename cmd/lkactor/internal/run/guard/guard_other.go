@@ -5,8 +5,12 @@
 package guard
 
 import (
+	"context"
+	"fmt"
 	"os"
+	"os/exec"
 	"os/signal"
+	"strings"
 	"syscall"
 	"time"
 
@@ -101,7 +105,26 @@ func (t *processTree) stopped(s syscall.Signal) {
 	t.needsTerminal = s == syscall.SIGTTIN || s == syscall.SIGTTOU
 }
 
-// targets returns the arguments for kill(2) that reach each process of the job once.
-func (t *processTree) targets() []int { return []int{-t.pid} }
+// processes maps each process of the job to its parent. Only ps(1) can list a process group on all
+// systems. If it fails or exceeds the timeout, the group's negated ID stands for the processes
+// other than the main one, which may then get SIGTERM twice.
+func (t *processTree) processes(timeout time.Duration) map[int]int {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	out, err := exec.CommandContext(ctx, "ps", "-A", "-o", "pid=", "-o", "ppid=", "-o", "pgid=").Output()
+	if err != nil {
+		return map[int]int{-t.pid: 0}
+	}
+
+	parents := make(map[int]int)
+	for line := range strings.Lines(string(out)) {
+		var pid, parent, group int
+		_, err := fmt.Sscan(line, &pid, &parent, &group)
+		if err == nil && group == t.pid {
+			parents[pid] = parent
+		}
+	}
+	return parents
+}
 
 func (t *processTree) kill() { _ = syscall.Kill(-t.pid, syscall.SIGKILL) }

@@ -4,15 +4,13 @@ package guard
 
 import "testing"
 
-func TestEachProcessGetsOneSIGTERM(t *testing.T) {
+func TestWholeGroupGetsSIGTERMWithoutPS(t *testing.T) {
 	runScenarios(t, []scenario{
 		{
-			// The guard sends SIGCONT after the point at which it would repeat SIGTERM.
-			name: "the whole group at once",
-			script: `(trap 'echo child; : >child' TERM; : >ready; idle) & await ready
-				trap 'await child; echo main' TERM; trap ': >done' CONT
-				kill -TERM $WRAPPER; await child; left 19m; idle; wait`,
-			want: "child; main; code 0, lost",
+			name:   "ps fails",
+			setup:  `echo 'exit 1' >ps; chmod +x ps; PATH=$PWD:$PATH`,
+			script: `(trap 'echo child; exit' TERM; : >ready; idle) & await ready; left 19m; idle`,
+			want:   "child; code 143, lost",
 		},
 	})
 }

@@ -148,6 +148,60 @@ func TestJobEndsBeforeItsLease(t *testing.T) {
 	})
 }
 
+func TestEachProcessGetsOneSIGTERM(t *testing.T) {
+	// The worker reports each SIGTERM. The forwarder passes the signal on, but only after a pause in
+	// which the worker would have handled a copy from the guard.
+	const functions = `
+		worker() { trap 'echo worker; : >got' TERM; : >ready; idle; }
+		forwarder() {
+			trap 'sleep 0.3; echo forwarding; kill $pid; await got; : >done' TERM
+			worker & pid=$!
+			await ready; eval "$1"; idle; wait
+		}
+	`
+	const forwarded = "forwarding; worker"
+	runScenarios(t, []scenario{
+		{name: "expiring lease", script: functions + `forwarder 'left 19m'`, want: forwarded + "; code 0, lost"},
+		{name: "signal to the wrapper", script: functions + `forwarder 'kill $WRAPPER'`, want: forwarded + "; code 0"},
+		{name: "killed wrapper", script: functions + `forwarder 'kill -KILL $WRAPPER'`, want: forwarded},
+		{
+			name:   "forwarder under a shell",
+			script: functions + `forwarder 'left 19m' & wait`,
+			want:   forwarded + "; code 143, lost",
+		},
+		{
+			name:   "leftover forwarder",
+			script: functions + `forwarder ': >started' & await started`,
+			want:   forwarded + "; code 0",
+		},
+		{
+			name: "main process that exits",
+			script: `(trap 'echo child; exit' TERM; : >ready; idle) & await ready
+				trap 'sleep 0.3; echo main; exit 0' TERM; left 19m; idle`,
+			want: "main; child; code 0, lost",
+		},
+		{
+			// SIGKILL is due after 6 s, so the child gets SIGTERM after 3 s.
+			name: "main process that does not forward",
+			script: `(trap 'echo child; : >done' TERM; : >ready; idle) & await ready
+				trap 'echo main' TERM; left 10m6s; idle; wait`,
+			want: "main; child; code 0, lost",
+		},
+		{
+			// The guard sends SIGCONT after the point at which it would repeat SIGTERM.
+			name:   "signal, then loss",
+			script: `trap 'echo main; left 19m' TERM; trap ': >done' CONT; kill $WRAPPER; idle`,
+			want:   "main; code 0, lost",
+		},
+		{
+			name: "loss, then signal",
+			script: `trap 'echo main; : >got' TERM; trap ': >done' WINCH
+				left 19m; await got; kill $WRAPPER; sleep 0.3; kill -WINCH $WRAPPER; idle`,
+			want: "main; code 0, lost",
+		},
+	})
+}
+
 func TestSignalsToTheWrapperReachTheJob(t *testing.T) {
 	runScenarios(t, []scenario{
 		{name: "fatal", script: `kill -TERM $WRAPPER; idle`, want: "code 143, terminated"},
