@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"fmt"
 	"regexp"
 	"strings"
 	"testing"
@@ -60,6 +61,38 @@ func TestRecipesPage(t *testing.T) {
 		sh := withJob(t, "sleep 1000")
 		sh.run(strings.Replace(script("timeout"), " 30m ", " 0.1s ", 1), 124, "timeout: sending signal")
 		sh.run("lkactor locks", 0, "^No locks found")
+	})
+
+	t.Run("one SIGTERM under timeout", func(t *testing.T) {
+		// The kernel merges signals that arrive together, so the job could miss a second one. Its
+		// child shows reliably whether the job's process group was signaled too.
+		const job = `trap 'echo job got TERM; stop=1' TERM
+			(trap 'echo child got TERM' TERM; : >ready; until [ -e done ]; do sleep 0.05; done) &
+			until [ -e ready ]; do sleep 0.05; done
+			echo "timeout is $PPID."
+			until [ "$stop" ]; do sleep 0.05; done
+			sleep 0.3; : >done; wait`
+		// With this TTL, the job is far from the time at which all its processes get SIGTERM.
+		recipe := strings.Replace(script("timeout"), " -- ", " --ttl 1m -- ", 1)
+		for name, test := range map[string]struct {
+			stop string
+			code int
+		}{
+			"time limit":    {"kill -ALRM $TIMEOUT", 124}, // as timeout's own timer does
+			"revocation":    {"lkactor revoke imports", 79},
+			"signal to run": {"kill $RUN", 0},
+		} {
+			t.Run(name, func(t *testing.T) {
+				sh := withJob(t, job)
+				run := sh.start(recipe)
+				timeout := run.await(`timeout is (\d+)\.`)
+				sh.run(fmt.Sprintf("TIMEOUT=%s RUN=%d; %s", timeout, run.cmd.Process.Pid, test.stop), 0, "")
+				run.exits(test.code, "job got TERM")
+				if out := run.out.String(); strings.Count(out, "got TERM") != 1 {
+					t.Errorf("want one SIGTERM, for the job:\n%s", out)
+				}
+			})
+		}
 	})
 
 	t.Run("break a lock", func(t *testing.T) {

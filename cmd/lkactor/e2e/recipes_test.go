@@ -90,6 +90,9 @@ func TestCrontabsRunJobOnceAndStaySilent(t *testing.T) {
 			sh.run("lkactor once forget "+lock+" 2026-12-28; echo 'exit 3' >job", 0, "")
 			cron.run(cron.command, 3, "^$")
 
+			if !strings.Contains(cron.command, " timeout --foreground ") {
+				t.Errorf("without --foreground, timeout sends SIGTERM twice: %s", cron.command)
+			}
 			sh.run("echo 'sleep 1000' >job", 0, "") // the failure is retried
 			cron.run(strings.Replace(cron.command, " 30m ", " 0.1s ", 1), 124, "timeout: sending signal")
 		})
