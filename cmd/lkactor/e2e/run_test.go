@@ -149,7 +149,8 @@ func TestRunSendsOneSIGTERM(t *testing.T) {
 		trap 'echo got SIGTERM' TERM; trap 'stop=1' USR1
 		(trap 'kill -USR1 $$; exit' TERM; echo child; while :; do sleep 0.1; done) &
 		echo ready; until [ "$stop" ]; do sleep 0.1; done`)
-	const run = "lkactor run --ttl 1h --shared-lock a -- sh job"
+	// The job ends when its child gets SIGTERM, a twelfth of the TTL after the revocation.
+	const run = "lkactor run --ttl 1m --shared-lock a -- sh job"
 	fresh := sh.start(run)
 	signaled := sh.start(run)
 	for _, p := range []*process{fresh, signaled} {
