@@ -148,6 +148,7 @@ func TestNameOfAProcessCannotHideIt(t *testing.T) {
 
 func TestWitnessRemembersSignalsToTheGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		before := len(descendants()) // this process may have adopted orphans of earlier tests
 		w := newWitness()
 		expect := func(what string, got, want bool) {
 			t.Helper()
@@ -173,7 +174,7 @@ func TestWitnessRemembersSignalsToTheGroup(t *testing.T) {
 		_ = w.cat.Process.Signal(syscall.SIGUSR1)
 		expect("saw one that the wrapper has not handled", w.saw(syscall.SIGUSR1), true)
 		w.close()
-		expect("processes are left", len(descendants()) > 0, false)
+		expect("processes are left", len(descendants()) > before, false)
 	})
 }
 
