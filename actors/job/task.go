@@ -24,6 +24,10 @@ type Task struct {
 	// Context is optional, and is the parent of the work's context, so the work gets its values, such
 	// as a trace. Canceling it stops the job, which still sends [Done]. For a job that must outlive
 	// the request that has started it, use [context.WithoutCancel].
+	//
+	// If Context derives from the work of another job, this job is nested in that one, and fails with
+	// [client.ErrAlreadyHeld] instead of waiting for its locks. For a job that should follow it, copy
+	// the values that you need to a new context.
 	Context context.Context
 
 	// Func does the work, on its own goroutine. g has the leases on Locks, and Func may acquire

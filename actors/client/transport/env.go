@@ -88,14 +88,15 @@ type credentialFiles struct {
 // makeAbsolute lets a reload find the files after the program has changed its directory.
 func (f *credentialFiles) makeAbsolute() error {
 	for _, file := range []*setting{&f.ca, &f.cert, &f.key, &f.apiKeyFile} {
-		if file.value == "" {
+		if file.value == "" || filepath.IsAbs(file.value) {
 			continue
 		}
-		path, err := filepath.Abs(file.value)
+		dir, err := os.Getwd()
 		if err != nil {
 			return fmt.Errorf("%s: %w", file.source, err)
 		}
-		file.value = path
+		// filepath.Abs would remove "..", which leads elsewhere after a symbolic link.
+		file.value = dir + string(filepath.Separator) + file.value
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -91,6 +92,20 @@ func TestReloadFindsTheFilesFromAnotherDirectory(t *testing.T) {
 	t.Chdir(t.TempDir())
 	if _, key, err := cfg.Reload(); key != "new" {
 		t.Errorf("got the key %q and %v, want the new one", key, err)
+	}
+}
+
+func TestRelativePathFollowsASymbolicLink(t *testing.T) {
+	t.Chdir(t.TempDir())
+	wantResult(t, os.MkdirAll("releases/5", 0o700), nil)
+	wantResult(t, os.Symlink("releases/5", "current"), nil)
+	writeFile(t, "releases/key", "right")
+	current, err := filepath.Abs("current")
+	wantResult(t, err, nil)
+	t.Chdir(current)
+	setVariables(t, "API_KEY_FILE=../key")
+	if cfg, err := ConfigFromEnv(Flags{}); cfg.APIKey != "right" {
+		t.Errorf("got the key %q and %v", cfg.APIKey, err)
 	}
 }
 

@@ -152,8 +152,10 @@ func checkSharedName(name string, members []member) error {
 	if name == "" {
 		return nil
 	}
-	if !hostPattern().MatchString(name) || net.ParseIP(name) != nil {
-		return fmt.Errorf("the shared name %q must be a DNS name without a port, such as locks.example.com", name)
+	labels := strings.Split(name, ".")
+	endsInNumber := strings.Trim(labels[len(labels)-1], "0123456789") == "" // as an IPv4 address does
+	if !hostPattern().MatchString(name) || slices.Contains(labels, "") || endsInNumber {
+		return fmt.Errorf("the shared name %q must be a DNS name without a port or a final dot, such as locks.example.com", name)
 	}
 	first := members[0]
 	for _, m := range members {

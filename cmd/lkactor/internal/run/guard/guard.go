@@ -161,7 +161,10 @@ func (g *guard) wait(updates <-chan update) {
 
 // apply records a deadline and forwards a signal to the main process, unless that has it already.
 func (g *guard) apply(u update) {
-	g.deadline = u.Deadline
+	// A keepalive may succeed just as the job gets SIGTERM, but that job must still be killed.
+	if g.termination == nil || u.Deadline < g.deadline {
+		g.deadline = u.Deadline
+	}
 	if u.Signal != 0 && g.exitedAt == 0 {
 		delivered := u.ToGroup && g.inGroup(g.job.pid)
 		sentByGuard := u.Signal == syscall.SIGTERM && g.termination != nil

@@ -5,7 +5,6 @@
 package guard
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -105,14 +104,25 @@ func (t *processTree) stopped(s syscall.Signal) {
 	t.needsTerminal = s == syscall.SIGTTIN || s == syscall.SIGTTOU
 }
 
+// maxListTime limits how long listing a job's processes may delay its SIGTERM.
+const maxListTime = 5 * time.Second
+
 // processes maps each process of the job to its parent. Only ps(1) can list a process group on all
 // systems. If it fails or exceeds the timeout, the group's negated ID stands for the processes
 // other than the main one, which may then get SIGTERM twice.
 func (t *processTree) processes(timeout time.Duration) map[int]int {
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
-	defer cancel()
-	out, err := exec.CommandContext(ctx, "ps", "-A", "-o", "pid=", "-o", "ppid=", "-o", "pgid=").Output()
-	if err != nil {
+	// The guard must not miss its deadline, and even a ps that is killed may take long to end.
+	listing := make(chan []byte, 1)
+	go func() {
+		out, _ := exec.Command("ps", "-A", "-o", "pid=", "-o", "ppid=", "-o", "pgid=").Output()
+		listing <- out
+	}()
+	var out []byte
+	select {
+	case out = <-listing:
+	case <-time.After(min(timeout, maxListTime)):
+	}
+	if len(out) == 0 {
 		return map[int]int{-t.pid: 0}
 	}
 

@@ -12,5 +12,11 @@ func TestWholeGroupGetsSIGTERMWithoutPS(t *testing.T) {
 			script: `(trap 'echo child; exit' TERM; : >ready; idle) & await ready; left 19m; idle`,
 			want:   "child; code 143, lost",
 		},
+		{
+			name:   "ps hangs",
+			setup:  `echo 'sleep 30' >ps; chmod +x ps; PATH=$PWD:$PATH`,
+			script: `left 10m2s; idle`,
+			want:   "code 143, lost",
+		},
 	})
 }

@@ -124,6 +124,11 @@ func runScenarios(t *testing.T, scenarios []scenario) {
 func TestJobEndsBeforeItsLease(t *testing.T) {
 	runScenarios(t, []scenario{
 		{
+			name:   "extension after SIGTERM",
+			script: `trap 'left 1h' TERM; left 10m3s; idle`,
+			want:   "code 137, lost",
+		},
+		{
 			name:   "no start",
 			setup:  "echo 19m >left",
 			script: "echo ran",
