@@ -3,8 +3,10 @@ package transport
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
+	"net/http/httptest"
 	"os"
 	"slices"
 	"strings"
@@ -51,6 +53,25 @@ func TestFlagsOverrideVariables(t *testing.T) {
 		wantResult(t, err, nil)
 		if !slices.Equal(cfg.Endpoints, test.endpoints) || (cfg.TLS != nil) != test.tls || cfg.APIKey != test.apiKey {
 			t.Errorf("%s with %+v: got %+v", test.variables, test.flags, cfg)
+		}
+	}
+}
+
+func TestCAOrCertificateEnablesTLSOnLoopback(t *testing.T) {
+	server := httptest.NewTLSServer(nil) // only for its key pair
+	server.Close()
+	pair := server.TLS.Certificates[0]
+	key, err := x509.MarshalPKCS8PrivateKey(pair.PrivateKey)
+	wantResult(t, err, nil)
+	t.Chdir(t.TempDir())
+	writeFile(t, "cert", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: pair.Certificate[0]})))
+	writeFile(t, "key", string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})))
+
+	for _, variables := range []string{"CA=cert", "CERT=cert KEY=key"} {
+		setVariables(t, variables)
+		cfg, err := ConfigFromEnv(Flags{})
+		if err != nil || cfg.TLS == nil {
+			t.Errorf("%s: got %+v and %v, want TLS", variables, cfg, err)
 		}
 	}
 }
