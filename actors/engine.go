@@ -46,8 +46,9 @@ type Journal interface {
 	Backend() sequencer.Journal
 }
 
-// Config configures an [Engine]. The zero value is an in-memory engine whose tokens start at 1 every
-// time, which suits tests. In a program, set TokenFloor to [AutoTokenFloor], a Journal, or both.
+// Config configures an [Engine]. The zero value is an in-memory engine whose tokens start at 1
+// every time, which suits tests. In a program, set a Journal, set TokenFloor to [AutoTokenFloor],
+// or do both.
 type Config struct {
 	// Name is the ID of the sequencer actor, by which Proto.Actor remote peers address it. The
 	// default is unique.

@@ -21,9 +21,9 @@ type Task struct {
 	TTL       time.Duration     // how long the locks stay held if this process dies
 	Metadata  map[string]string // further labels of the session
 
-	// Context is optional, and is the parent of the work's context, so the work gets its values, such
+	// Context, if not nil, is the parent of the work's context, so the work gets its values, such
 	// as a trace. Canceling it stops the job, which still sends [Done]. For a job that must outlive
-	// the request that has started it, use [context.WithoutCancel].
+	// the request that started it, use [context.WithoutCancel].
 	Context context.Context
 
 	// Func does the work, on its own goroutine. g has the leases on Locks, and Func may acquire
@@ -100,8 +100,8 @@ type Done struct {
 	// Err is the error of [client.Client.Run]. It is nil if Func returned nil, the actor stopped by
 	// itself or the work was skipped, and no lease is known to have been lost. It matches
 	// [context.Canceled] if the job was stopped while it was waiting, or running an actor. If the
-	// task's Context has stopped it then, it matches that context's error and cause instead. If the
-	// work panicked and no restart succeeded, Err wraps only a [*PanicError].
+	// task's Context was what stopped it, Err matches that context's error and cause instead. If
+	// the work panicked and no restart succeeded, Err wraps only a [*PanicError].
 	Err error
 
 	// Result says whether the work has started or was skipped. It covers all restarts.

@@ -25,7 +25,7 @@ type Flags struct {
 	APIKeyFile string
 }
 
-// A setting is a value, and the flag or variable by which errors refer to it.
+// A setting is a value and the name of the flag or variable that set it, for error messages.
 type setting struct{ source, value string }
 
 func flagOrVariable(flag, value, variable string) setting {

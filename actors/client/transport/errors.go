@@ -40,10 +40,10 @@ func (e rejectedError) Error() string        { return e.detail.Message }
 func (e rejectedError) Unwrap() error        { return e.detail }
 func (e rejectedError) Is(target error) bool { return target == sentinels[e.detail.Reason] }
 
-// blameCredentials makes a timeout match the rejection of credentials as well, and returns any other
-// error unchanged. It is for a client that some endpoints have rejected while the rest were down.
-// Such a client waits for the rest, which might accept it, but its credentials are the likely cause.
-func blameCredentials(err error) error {
+// wrapAsRejection makes a timeout match [ErrPermissionDenied] too, and returns any other error
+// unchanged. It is for a client that some endpoints have rejected while the rest were down. Such a
+// client waits for the rest, which might accept it, but its credentials are the likely cause.
+func wrapAsRejection(err error) error {
 	if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrPermissionDenied) {
 		return err
 	}

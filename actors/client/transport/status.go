@@ -178,7 +178,7 @@ func (s *survey) canceledError(ctx context.Context) error {
 	}
 	err := fmt.Errorf("%w (%s)", timing.ContextError(ctx), describeEndpoints(s.cfg, failures, s.resolver))
 	if rejected {
-		return blameCredentials(err)
+		return wrapAsRejection(err)
 	}
 	return err
 }

@@ -58,7 +58,7 @@ func (d Dialer) Dial(ctx context.Context, cfg Config) (*Client, error) {
 	if _, err := c.verifiedConn(ctx); err != nil {
 		c.Close()
 		if c.network.onlyRejected() {
-			err = blameCredentials(err)
+			err = wrapAsRejection(err)
 		}
 		return nil, fmt.Errorf("dial %s: %w", strings.Join(cfg.Endpoints, ","), err)
 	}

@@ -217,8 +217,8 @@ func (s *setup) memberFolder(m member) (folder, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Any member will do for a client, but members must tell each other apart, so their certificates
-	// for each other lack the shared name.
+	// Any member will do for a client, but members must tell each other apart, so their
+	// certificates for each other lack the shared name.
 	peer, err := s.clusterCA.issue(m.name, []string{m.host}, x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth)
 	if err != nil {
 		return nil, err

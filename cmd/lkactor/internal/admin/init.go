@@ -174,7 +174,7 @@ func formatHosts(members []member) string {
 	return strings.Join(hosts, ", ")
 }
 
-// clientSteps says how to lead the clients to a changed list of members.
+// clientSteps returns the instructions for pointing the clients at a changed list of members.
 func (s *setup) clientSteps() []string {
 	variable := "  LKACTOR_SERVER=" + formatClientAddresses(s.members)
 	const reason = "A running job keeps its old list, and loses its locks once those members are gone."
