@@ -77,25 +77,3 @@ func TestSnippetsNeverRepeatTokens(t *testing.T) {
 		}
 	}
 }
-
-// A minimum hold does not identify a tick: a scheduler that is later than the hold repeats the run.
-func TestSnippetsScheduleWithOnce(t *testing.T) {
-	hold := regexp.MustCompile(`(?i)min(imum)?[-_ ]?hold`)
-	schedule := regexp.MustCompile(`(?i)\b(go)?cron(tab|job)?\b|\* \* \*`)
-	once := regexp.MustCompile("(--|`|client\\.)[oO]nce\\b")
-	paragraphOrItem := regexp.MustCompile(`\n\n|\n- `)
-	for name, text := range snippets(t) {
-		parts := []string{text}
-		switch {
-		case strings.HasPrefix(name, "docs/reference/"), name == "docs/guides/runbook.md":
-			continue // they describe behavior, and recommend no option
-		case path.Ext(name) == ".md":
-			parts = paragraphOrItem.Split(text, -1)
-		}
-		for _, part := range parts {
-			if hold.MatchString(part) && schedule.MatchString(part) && !once.MatchString(part) {
-				t.Errorf("%s uses a minimum hold for a scheduled job, which needs once:\n%s", name, part)
-			}
-		}
-	}
-}

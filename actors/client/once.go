@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -19,6 +20,9 @@ const recordTimeout = 30 * time.Second
 //
 // Unstable: it is exported for the lkactor command, and any release may change it.
 func (l *Lease) MarkDone() error {
+	if l.once == "" {
+		return fmt.Errorf("%w: lock %q was acquired without Once, so its work %w", ErrInvalidArgument, l.Lock(), ErrNotRecorded)
+	}
 	l.keepUntilClose()
 	ctx, cancel := context.WithTimeout(context.Background(), recordTimeout)
 	defer cancel()

@@ -21,9 +21,9 @@ type Task struct {
 	TTL       time.Duration     // how long the locks stay held if this process dies
 	Metadata  map[string]string // further labels of the session
 
-	// Context is optional, and is the parent of the work's context, so the work gets its values, such
+	// Context, if not nil, is the parent of the work's context, so the work gets its values, such
 	// as a trace. Canceling it stops the job, which still sends [Done]. For a job that must outlive
-	// the request that has started it, use [context.WithoutCancel].
+	// the request that started it, use [context.WithoutCancel].
 	//
 	// If Context derives from the work of another job, this job is nested in that one, and fails with
 	// [client.ErrAlreadyHeld] instead of waiting for its locks. For a job that should follow it, copy
@@ -104,8 +104,8 @@ type Done struct {
 	// Err is the error of [client.Client.Run]. It is nil if Func returned nil, the actor stopped by
 	// itself or the work was skipped, and no lease is known to have been lost. It matches
 	// [context.Canceled] if the job was stopped while it was waiting, or running an actor. If the
-	// task's Context has stopped it then, it matches that context's error and cause instead. If the
-	// work panicked and no restart succeeded, Err wraps only a [*PanicError].
+	// task's Context was what stopped it, Err matches that context's error and cause instead. If
+	// the work panicked and no restart succeeded, Err wraps only a [*PanicError].
 	Err error
 
 	// Result says whether the work has started or was skipped. It covers all restarts.

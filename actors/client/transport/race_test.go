@@ -64,8 +64,8 @@ func TestFleetSpreadsOverEndpoints(t *testing.T) {
 	}
 }
 
-// Each letter stands for a member. It passes, is frozen, refuses connections, rejects the client, is
-// slow to pass, or has no leader.
+// Each letter stands for a member. It passes, is frozen, refuses connections, rejects the client,
+// is slow to pass, or has no leader.
 func TestResultOfDial(t *testing.T) {
 	const limit = 10 * time.Second
 	for _, test := range []struct {

@@ -14,8 +14,8 @@ import (
 // during an outage.
 const connectTimeout = 10 * time.Second
 
-// OncePerPeriod returns a task that calls work under the lock, unless work is running or has already
-// succeeded in the current period, on any scheduler. The period should be the job's interval.
+// OncePerPeriod returns a task that calls work under the lock, unless work is running or has
+// already succeeded in the current period, on any scheduler.
 func OncePerPeriod(c *client.Client, lock string, period time.Duration,
 	work func(context.Context, client.Token) error,
 ) gocron.Task {

@@ -15,8 +15,8 @@ import (
 	"github.com/leasekeeper/lkactor/actors/client"
 )
 
-// A fleet is a set of schedulers that have the same job, which is due every minute. A bubble's clock
-// starts at midnight, so the first tick is at 01:00, in minutes and seconds.
+// A fleet is a set of schedulers that have the same job, which is due every minute. A bubble's
+// clock starts at midnight, so the first tick is at 01:00, in minutes and seconds.
 type fleet struct {
 	t      *testing.T
 	client *client.Client

@@ -109,8 +109,11 @@ class Credentials:
                 self._load_certificates()
 
     def _load_api_key(self) -> None:
-        with open(self._api_key_file, encoding="ascii") as file:
-            words = file.read().split()
+        try:
+            with open(self._api_key_file, encoding="ascii") as file:
+                words = file.read().split()
+        except OSError as e:
+            raise OSError(e.errno, f"loading the API key: {e.strerror}", e.filename) from e
         if len(words) != 1:
             raise ValueError(f"{self._api_key_file} must contain only an API key")
         self.headers = {"Authorization": f"Bearer {words[0]}"}

@@ -60,7 +60,7 @@ func ServiceError(err error) error {
 }
 
 func authenticationError(err error) error {
-	return Exitf(ExitForbidden, "authentication failed: %w\nCheck --api-key-file, --ca and --cert.", err)
+	return Exitf(ExitForbidden, "authentication failed: %w\nCheck --server, --api-key-file, --ca and --cert.", err)
 }
 
 func unavailableError(err error) error {
