@@ -5,6 +5,7 @@
 package guard
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -112,15 +113,17 @@ const maxListTime = 5 * time.Second
 // other than the main one, which may then get SIGTERM twice.
 func (t *processTree) processes(timeout time.Duration) map[int]int {
 	// The guard must not miss its deadline, and even a ps that is killed may take long to end.
+	ctx, cancel := context.WithTimeout(context.Background(), min(timeout, maxListTime))
+	defer cancel()
 	listing := make(chan []byte, 1)
 	go func() {
-		out, _ := exec.Command("ps", "-A", "-o", "pid=", "-o", "ppid=", "-o", "pgid=").Output()
+		out, _ := exec.CommandContext(ctx, "ps", "-A", "-o", "pid=", "-o", "ppid=", "-o", "pgid=").Output()
 		listing <- out
 	}()
 	var out []byte
 	select {
 	case out = <-listing:
-	case <-time.After(min(timeout, maxListTime)):
+	case <-ctx.Done():
 	}
 	if len(out) == 0 {
 		return map[int]int{-t.pid: 0}

@@ -14,7 +14,7 @@ func TestWholeGroupGetsSIGTERMWithoutPS(t *testing.T) {
 		},
 		{
 			name:   "ps hangs",
-			setup:  `echo 'sleep 30' >ps; chmod +x ps; PATH=$PWD:$PATH`,
+			setup:  `echo 'exec sleep 100' >ps; chmod +x ps; PATH=$PWD:$PATH`,
 			script: `left 10m2s; idle`,
 			want:   "code 143, lost",
 		},
