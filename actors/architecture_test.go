@@ -96,8 +96,8 @@ func TestImportsPointDown(t *testing.T) {
 
 func TestStateMachinesAreDeterministic(t *testing.T) {
 	machines := []string{
-		"lockactor", "lockactor/lease", "lockactor/slicemap", "lockactor/cell", "clientactor", "deadlock",
-		"sequencer/machine", "sequencer/query", "sequencer/feed", "sequencer/request",
+		"lockactor", "lockactor/lease", "lockactor/slicemap", "lockactor/queue", "lockactor/cell",
+		"clientactor", "deadlock", "sequencer/machine", "sequencer/query", "sequencer/feed", "sequencer/request",
 		"sequencer/internal/repeat", "sequencer/internal/wire",
 	}
 	impure := regexp.MustCompile(`^(math/rand|crypto/rand|os|net|sync|log|context|runtime|github.com/google/uuid)\b`)
