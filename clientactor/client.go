@@ -14,14 +14,24 @@ import (
 // nothing. A ClientState is not safe for concurrent use.
 type ClientState struct {
 	// Leases are stored by lock name. Revoked ones have their own map; see ListLeases.SkipRevoked.
-	leases  slicemap.Map[string, lease.Entry]
-	revoked slicemap.Map[string, lease.Entry]
+	leases  slicemap.Map[string, heldLease]
+	revoked slicemap.Map[string, heldLease]
 
 	waiting string        // the lock that the client is queued for, if any
 	session *SessionState // nil for a plain client and after the session ends
 }
 
-var errNoSession = errors.New("clientactor: no session is open; send a *clientactor.Load with a Session first")
+// A heldLease is a lease with the seq of the acquire that it was granted to. The seq is zero if
+// that is unknown, which it never is for the last acquire.
+type heldLease struct {
+	lease.Entry
+	seq uint64
+}
+
+var (
+	errNoSession    = errors.New("clientactor: no session is open; send a *clientactor.Load with a Session first")
+	errStillWaiting = errors.New("clientactor: the session's last acquire is still queued; withdraw it first")
+)
 
 // Handle executes a request and returns its response, as the package comment describes.
 //
@@ -37,7 +47,7 @@ func (c *ClientState) Handle(request any, r *Response) (response any, err error)
 	case *Load:
 		err = c.load(req)
 	case *Notify:
-		err = c.notify(&req.Event)
+		verdict, err = c.notify(&req.Event)
 	case *CheckBusy:
 		if !c.mayAcquire(req.Lock) {
 			verdict = Busy
@@ -46,6 +56,8 @@ func (c *ClientState) Handle(request any, r *Response) (response any, err error)
 		err = c.keepAlive(req)
 	case *Acquire:
 		verdict, err = c.acquire(req)
+	case *Refuse:
+		verdict, err = c.refuse(req.Lock)
 	case *Cancel:
 		verdict, err = c.cancel(req.Seq)
 	default:
@@ -60,7 +72,7 @@ func (c *ClientState) Handle(request any, r *Response) (response any, err error)
 }
 
 func (c *ClientState) summary() Summary {
-	s := Summary{Leases: c.leases.Len() + c.revoked.Len(), Waiting: c.waiting}
+	s := Summary{Leases: c.numLeases(), Waiting: c.waiting}
 	if c.session != nil {
 		s.Session = new(*c.session)
 	}
@@ -80,33 +92,19 @@ func (c *ClientState) load(req *Load) error {
 		if !l.Granted() || duplicate {
 			return fmt.Errorf("clientactor: the lease on lock %q contradicts the session's state", l.Lock)
 		}
-		loaded.addLease(&l)
+		loaded.addLease(&l, 0)
 	}
 	if req.Session != nil {
+		if req.Session.TTL <= 0 {
+			return errors.New("clientactor: the session's TTL must be positive")
+		}
 		loaded.session = new(*req.Session)
-		if err := loaded.checkSession(); err != nil {
+		loaded.session.Last.Tokens = slices.Clone(req.Session.Last.Tokens) // because it may grow
+		if err := loaded.loadAcquire(); err != nil {
 			return fmt.Errorf("clientactor: %w", err)
 		}
 	}
 	*c = loaded
-	return nil
-}
-
-// checkSession returns an error unless the session agrees with what the client holds and awaits.
-func (c *ClientState) checkSession() error {
-	if c.session.TTL <= 0 {
-		return errors.New("the session's TTL must be positive")
-	}
-	last := &c.session.Last
-	waitsForLast := last.Status == Queued && last.Lock == c.waiting
-	if c.waiting != "" && !waitsForLast {
-		return fmt.Errorf("the request for lock %q contradicts the session's state", c.waiting)
-	}
-	lacksRequest := last.Status == Queued && c.waiting == ""
-	lacksLease := last.Status == Granted && c.lease(last.Lock) == nil
-	if lacksRequest || lacksLease {
-		return fmt.Errorf("lock %q has no record of its last acquire", last.Lock)
-	}
 	return nil
 }
 
@@ -122,84 +120,42 @@ func (c *ClientState) keepAlive(req *KeepAlive) error {
 
 func (s *SessionState) keepAlive(now lease.Instant) { s.Deadline = now.Add(s.TTL) }
 
-func (c *ClientState) acquire(req *Acquire) (Verdict, error) {
-	if c.session == nil {
-		return 0, errNoSession
-	}
-	if req.Seq == 0 || req.Lock == "" {
-		return 0, errors.New("clientactor: Acquire.Seq and Acquire.Lock must be set")
-	}
-
-	last := &c.session.Last
-	if req.Seq < last.Seq {
-		return Stale, nil
-	}
-	if req.Seq == last.Seq {
-		// A cancel that overtook its acquire has recorded no arguments.
-		sameArguments := req.Lock == last.Lock && req.Options == last.Options
-		if !sameArguments && last.Status != Canceled {
-			return Mismatch, nil
-		}
-		c.session.keepAlive(req.Now)
-		return Retry, nil
-	}
-
-	c.session.keepAlive(req.Now)
-	// The status stays Locked unless the lock reports that it granted or queued the request.
-	*last = LastAcquire{Seq: req.Seq, Lock: req.Lock, Options: req.Options, Status: Locked}
-	if c.lease(req.Lock) != nil {
-		last.Status = AlreadyHeld
-		return Busy, nil
-	}
-	return Accepted, nil
-}
-
-func (c *ClientState) cancel(seq uint64) (Verdict, error) {
-	if c.session == nil {
-		return 0, errNoSession
-	}
-	if seq == 0 {
-		return 0, errors.New("clientactor: Cancel.Seq must be set")
-	}
-	last := &c.session.Last
-	switch {
-	case seq < last.Seq:
-		return Stale, nil
-	case seq > last.Seq:
-		// The cancel has overtaken its acquire, which must do nothing if it still arrives (N6).
-		*last = LastAcquire{Seq: seq, Status: Canceled}
-	case last.Status == Queued || last.Status == Granted:
-		last.Status = Canceled
-	}
-	return Accepted, nil
-}
-
-func (c *ClientState) notify(e *lease.Event) error {
+func (c *ClientState) notify(e *lease.Event) (Verdict, error) {
 	if !c.expects(e) {
-		return fmt.Errorf("clientactor: event type %d on lock %q contradicts the client's state", e.Type, e.Lock)
+		return 0, fmt.Errorf("clientactor: event type %d on lock %q contradicts the client's state", e.Type, e.Lock)
 	}
+	var seq uint64 // of the acquire that e is about
+	if c.session != nil {
+		seq = c.session.Last.Seq
+		if l := c.lease(e.Lock); l != nil {
+			seq = l.seq
+		}
+	}
+
 	switch e.Type {
 	case lease.EventQueued:
 		c.waiting = e.Lock
 	case lease.EventWithdrawn:
 		c.waiting = ""
 	case lease.EventGranted:
-		c.waiting = ""
-		c.addLease(&e.Entry)
+		if c.waiting == e.Lock { // a set takes its earlier locks while it is still queued
+			c.waiting = ""
+		}
+		c.addLease(&e.Entry, seq)
 	case lease.EventRenewed, lease.EventRevoked:
 		// Replace the lease instead of updating it, because a revocation moves it to the other map.
 		c.leases.Delete(e.Lock)
-		c.addLease(&e.Entry)
+		c.addLease(&e.Entry, seq)
 	case lease.EventLeaseEnded:
 		c.leases.Delete(e.Lock)
 		c.revoked.Delete(e.Lock)
 	case lease.EventClientEnded:
 		c.session = nil
 	}
-	if c.session != nil {
-		c.session.Last.update(e)
+	if c.session == nil || seq != c.session.Last.Seq {
+		return Accepted, nil
 	}
-	return nil
+	return c.session.Last.update(e), nil
 }
 
 // expects reports whether e can happen to the client in its current state.
@@ -209,7 +165,7 @@ func (c *ClientState) expects(e *lease.Event) bool {
 	case lease.EventQueued:
 		return c.mayAcquire(e.Lock)
 	case lease.EventGranted:
-		return waitsForLock || c.mayAcquire(e.Lock)
+		return waitsForLock || c.mayAcquire(e.Lock) || e.InSet() && c.lease(e.Lock) == nil
 	case lease.EventWithdrawn:
 		return waitsForLock
 	case lease.EventDeadlock:
@@ -221,7 +177,7 @@ func (c *ClientState) expects(e *lease.Event) bool {
 	case lease.EventSessionOpened:
 		return c.session != nil
 	case lease.EventClientEnded:
-		return c.waiting == "" && c.leases.Len()+c.revoked.Len() == 0
+		return c.waiting == "" && c.numLeases() == 0
 	}
 	return false
 }
@@ -229,38 +185,18 @@ func (c *ClientState) expects(e *lease.Event) bool {
 // mayAcquire reports whether the client is waiting for no lock and does not hold this one (C1).
 func (c *ClientState) mayAcquire(lock string) bool { return c.waiting == "" && c.lease(lock) == nil }
 
-// update applies the status transition that e causes, if any.
-func (last *LastAcquire) update(e *lease.Event) {
-	switch {
-	case e.Type == lease.EventQueued:
-		last.Status = Queued
-	case e.Type == lease.EventGranted:
-		last.Status = Granted
-		last.Token = e.Token
-	case e.Type == lease.EventDeadlock:
-		last.Status = Deadlock
-		last.Cycle = e.Detail.Deadlock.Through
-	case e.Type == lease.EventWithdrawn && e.Cause == lease.CauseReplaced:
-		last.Status = Replaced
-	case e.Type == lease.EventWithdrawn && e.Cause == lease.CauseDone:
-		last.Status = Done
-	case e.Type == lease.EventWithdrawn && last.Status == Queued:
-		last.Status = Canceled
-	case e.Type == lease.EventLeaseEnded && last.Status == Granted && e.Lock == last.Lock:
-		last.Status = Ended
-	}
-}
+func (c *ClientState) numLeases() int { return c.leases.Len() + c.revoked.Len() }
 
-func (c *ClientState) addLease(l *lease.Entry) {
+func (c *ClientState) addLease(l *lease.Entry, seq uint64) {
 	if l.Revoked {
-		c.revoked.Add(l.Lock, *l)
+		c.revoked.Add(l.Lock, heldLease{*l, seq})
 	} else {
-		c.leases.Add(l.Lock, *l)
+		c.leases.Add(l.Lock, heldLease{*l, seq})
 	}
 }
 
 // lease returns the client's lease on a lock, or nil. The pointer is valid until the leases change.
-func (c *ClientState) lease(lock string) *lease.Entry {
+func (c *ClientState) lease(lock string) *heldLease {
 	if l := c.leases.Get(lock); l != nil {
 		return l
 	}
@@ -269,7 +205,7 @@ func (c *ClientState) lease(lock string) *lease.Entry {
 
 func (c *ClientState) copyLease(lock string) *lease.Entry {
 	if l := c.lease(lock); l != nil {
-		return new(*l)
+		return new(l.Entry)
 	}
 	return nil
 }
@@ -286,10 +222,10 @@ func (c *ClientState) listLeases(req *ListLeases) ([]lease.Entry, error) {
 	return leases[:min(len(leases), req.Limit)], nil
 }
 
-func appendLeases(leases []lease.Entry, set *slicemap.Map[string, lease.Entry]) []lease.Entry {
+func appendLeases(leases []lease.Entry, set *slicemap.Map[string, heldLease]) []lease.Entry {
 	leases = slices.Grow(leases, set.Len())
 	for i := range set.Len() {
-		leases = append(leases, *set.At(i))
+		leases = append(leases, set.At(i).Entry)
 	}
 	return leases
 }

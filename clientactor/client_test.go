@@ -20,10 +20,17 @@ func handle[T any](t *testing.T, c *ClientState, request any) T {
 // restored returns a session that holds two locks, of which one is revoked, and awaits a third.
 func restored() *Load {
 	return &Load{
-		Session: &SessionState{TTL: 100, Last: LastAcquire{Seq: 3, Lock: "queued", Status: Queued}},
+		Session: &SessionState{TTL: 100, Last: LastAcquire{Seq: 3, Claims: claims("queued"), Lock: "queued", Status: Queued}},
 		Leases:  []lease.Entry{{Lock: "revoked", Token: 1, Revoked: true}, {Lock: "held", Token: 1}},
 		Waiting: "queued",
 	}
+}
+
+func claims(locks ...string) (claims []lease.Claim) {
+	for _, lock := range locks {
+		claims = append(claims, lease.Claim{Lock: lock})
+	}
+	return claims
 }
 
 const restoredState = " seq=3 QUEUED deadline=0 holds=held holds=revoked(revoked) awaits=queued"
@@ -55,7 +62,18 @@ func TestLoadRejectsContradictions(t *testing.T) {
 		"a lease without a token":       func(l *Load) { l.Leases[0].Token = 0 },
 		"a request that is not last":    func(l *Load) { l.Waiting = "other" },
 		"a queued acquire without wait": func(l *Load) { l.Waiting = "" },
-		"no TTL":                        func(l *Load) { l.Session.TTL = 0 },
+		"locks out of order":            func(l *Load) { l.Session.Last.Claims = claims("queued", "other") },
+		"too many tokens":               func(l *Load) { l.Session.Last.Tokens = []lease.Token{1, 1} },
+		"a set that awaits a held lock": func(l *Load) { l.Session.Last.Claims = claims("held", "queued") },
+		"a set without its first lease": func(l *Load) {
+			l.Session.Last.Claims = claims("other", "queued")
+			l.Session.Last.Tokens = []lease.Token{1}
+		},
+		"a set that has skipped a lock": func(l *Load) {
+			l.Session.Last.Claims = claims("held", "other", "queued")
+			l.Session.Last.Tokens = []lease.Token{1}
+		},
+		"no TTL": func(l *Load) { l.Session.TTL = 0 },
 	}
 	for name, corrupt := range corruptions {
 		var c ClientState
@@ -73,7 +91,10 @@ func TestInvalidRequestChangesNothing(t *testing.T) {
 		"unknown",
 		KeepAlive{},
 		restored(),
-		&Acquire{Lock: "L"},
+		&Acquire{Claims: claims("L")},
+		&Acquire{Seq: 4, Claims: claims("L")},
+		&Refuse{Lock: "L"},
+		&Cancel{Seq: 3},
 		&Acquire{Seq: 4},
 		&Cancel{},
 		&ListLeases{},
@@ -96,7 +117,7 @@ func TestInvalidRequestChangesNothing(t *testing.T) {
 }
 
 func TestPlainClientRejectsSessionCommands(t *testing.T) {
-	for _, request := range []any{&KeepAlive{}, &Acquire{Seq: 1, Lock: "L"}, &Cancel{Seq: 1}} {
+	for _, request := range []any{&KeepAlive{}, &Acquire{Seq: 1, Claims: claims("L")}, &Refuse{}, &Cancel{Seq: 1}} {
 		_, err := new(ClientState).Handle(request, new(Response))
 		if err == nil || !strings.Contains(err.Error(), "no session") {
 			t.Errorf("%T: got error %v", request, err)
@@ -124,8 +145,8 @@ func TestClientIsReusedOnceIdle(t *testing.T) {
 	var c ClientState
 	for i := range 2 {
 		handle[*Response](t, &c, &Load{Session: &SessionState{TTL: 100}})
-		session := handle[*Response](t, &c, &Acquire{Now: 5, Seq: 1, Lock: "L"}).Summary.Session
-		if session.Deadline != 105 || session.Last.Status != Locked {
+		session := handle[*Response](t, &c, &Acquire{Now: 5, Seq: 1, Claims: claims("L")}).Summary.Session
+		if session.Deadline != 105 || session.Last.Status != Queued {
 			t.Fatalf("session %d is %+v after its first acquire", i, session)
 		}
 		handle[*Response](t, &c, event(lease.EventClientEnded, ""))

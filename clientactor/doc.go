@@ -1,6 +1,6 @@
 // Package clientactor implements one client of a plain log, or one session: what it holds and
-// awaits, its deadline, and its last acquire (rules C1, N2, N5 and N6). The package is plumbing,
-// with no compatibility promise.
+// awaits, its deadline, and its last acquire (rules C1, N2, N5, N6 and N15). The package is
+// plumbing, with no compatibility promise.
 //
 // [ClientState] is a deterministic state machine. It decides whether an acquire is new, a retry or
 // stale before the lock sees it, and it learns about its leases from the locks' events. [Actor]
@@ -15,6 +15,6 @@
 // error, so a future has that error as its result.
 //
 // The client neither modifies nor retains a request, and a response never points into the client.
-// The only values that they share are a [lease.ClientInfo] and a deadlock's cycle, which are
-// immutable.
+// The only values that they share are a [lease.ClientInfo] and the slices of a [LastAcquire],
+// which are immutable.
 package clientactor

@@ -9,6 +9,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/leasekeeper/lkactor/clientactor"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
 // A client actor runs on its own. Sequence numbers let its session recognize retried and delayed
@@ -23,9 +24,9 @@ func Example() {
 	for _, request := range []any{
 		&clientactor.KeepAlive{Now: 0},
 		&clientactor.Load{Session: &clientactor.SessionState{TTL: 15, Deadline: 15}},
-		&clientactor.Acquire{Now: 1, Seq: 2, Lock: "exports/daily"},
-		&clientactor.Acquire{Now: 2, Seq: 2, Lock: "exports/daily"},
-		&clientactor.Acquire{Now: 3, Seq: 1, Lock: "catalog"},
+		&clientactor.Acquire{Now: 1, Seq: 2, Claims: []lease.Claim{{Lock: "exports/daily"}}},
+		&clientactor.Acquire{Now: 2, Seq: 2, Claims: []lease.Claim{{Lock: "exports/daily"}}},
+		&clientactor.Acquire{Now: 3, Seq: 1, Claims: []lease.Claim{{Lock: "catalog"}}},
 	} {
 		response, err := system.Root.RequestFuture(client, request, time.Minute).Result()
 		if err != nil {

@@ -12,7 +12,8 @@ type Load struct {
 
 // Notify is the command that delivers an event about the client, one of its leases or its request.
 // It is invalid if the event contradicts the earlier ones, such as the end of a lease that the
-// client does not have. An event of type [lease.EventClientEnded] ends the session.
+// client does not have. An event of type [lease.EventClientEnded] ends the session. The verdict is
+// Accepted or Abandoned.
 type Notify struct {
 	Event lease.Event
 }
@@ -31,23 +32,30 @@ type KeepAlive struct {
 	TTL lease.Duration
 }
 
-// Acquire is the command that records request Seq (N5). It is invalid without a session, a Seq or a
-// Lock.
+// Acquire is the command that records request Seq (N5). It is invalid without a session or a Seq. A
+// new request is also invalid without Claims, or while the previous one is still queued.
 //
-// If the verdict is Accepted or Busy, the sender must withdraw the request that the session still
-// has queued, if any. If it is Accepted, the sender must then forward the new request to the lock.
+// If the verdict is Accepted, the sender must forward the new request to its locks, and report the
+// result through [Notify] or [Refuse].
 type Acquire struct {
-	Now     lease.Instant
-	Seq     uint64
-	Lock    string
-	Options lease.Options
+	Now lease.Instant
+	Seq uint64
+	// Claims names each lock once, in any order. A retry may omit them.
+	Claims []lease.Claim
+	// Number is the arrival number of a new request (N15).
+	Number uint64
+}
+
+// Refuse is the command that records that Lock would neither grant nor queue the last acquire. The
+// verdict is Accepted or Abandoned. It is invalid if that acquire is queued or has been decided.
+type Refuse struct {
+	Lock string
 }
 
 // Cancel is the command that records that request Seq is canceled (N6). It is invalid without a
-// session or a Seq.
+// session or a Seq. Unless Seq is stale, the session's queued request must have been withdrawn.
 //
-// If the verdict is Accepted, the sender must withdraw the session's queued request and release the
-// lease of its last acquire, if any.
+// If the verdict is Accepted, the sender must release the leases of the last acquire, if any.
 type Cancel struct {
 	Seq uint64
 }
@@ -86,6 +94,14 @@ type Summary struct {
 // idle.
 func (s *Summary) InUse() bool { return s.Session != nil || s.Waiting != "" || s.Leases > 0 }
 
+// Awaited returns the number of leases that the queued request of a session still lacks, or 0.
+func (s *Summary) Awaited() int {
+	if s.Session == nil || s.Waiting == "" {
+		return 0
+	}
+	return len(s.Session.Last.Missing())
+}
+
 // SessionState is the state that distinguishes a session from a plain client.
 type SessionState struct {
 	TTL      lease.Duration
@@ -93,15 +109,25 @@ type SessionState struct {
 	Last     LastAcquire
 }
 
-// A LastAcquire is a session's last acquire. Remembering it makes retries idempotent (N5).
+// A LastAcquire is a session's last acquire. Remembering it makes retries idempotent (N5). The
+// elements of its slices never change, so copies of it share them.
 type LastAcquire struct {
-	Seq     uint64
-	Lock    string
-	Options lease.Options
-	Status  Status
-	Token   lease.Token  // set once the request is granted
-	Cycle   []lease.Wait // set if the status is Deadlock; must not be modified
+	Seq    uint64
+	Claims []lease.Claim // in the order in which they are granted; empty if a cancel came first
+	Status Status
+	Lock   string        // the lock that Status is about
+	Tokens []lease.Token // of the first Claims, as far as they have been granted
+	Cycle  []lease.Wait  // set if the status is Deadlock
+
+	// These matter only to a set (N15).
+	Number uint64        // its arrival number
+	Since  lease.Instant // when it arrived
+	Keeps  bool          // it holds its locks while it waits, from the start
+	Moves  int           // how often it has gone to another place
 }
+
+// Missing returns the claims that have not been granted.
+func (last *LastAcquire) Missing() []lease.Claim { return last.Claims[len(last.Tokens):] }
 
 // A Verdict is a client's decision about a command.
 type Verdict uint8
@@ -113,14 +139,18 @@ const (
 	Retry                   // the acquire repeats the last one
 	Stale                   // the seq is lower than the last one
 	Mismatch                // the acquire has the last seq but different arguments
+	// Abandoned means that a set holds leases, but can no longer be granted. The sender must withdraw
+	// its request, if that is still queued, and release those leases (N15).
+	Abandoned
 )
 
 var verdictNames = [...]string{
-	Accepted: "accepted",
-	Busy:     "busy",
-	Retry:    "retry",
-	Stale:    "stale",
-	Mismatch: "mismatch",
+	Accepted:  "accepted",
+	Busy:      "busy",
+	Retry:     "retry",
+	Stale:     "stale",
+	Mismatch:  "mismatch",
+	Abandoned: "abandoned",
 }
 
 // String returns the name of the verdict in lower case.

@@ -25,12 +25,12 @@ var (
 	statuses = []string{
 		"none", "GRANTED", "QUEUED", "LOCKED", "ALREADY_HELD", "DEADLOCK", "CANCELED", "ENDED", "REPLACED", "DONE",
 	}
-	causes = map[string]lease.Cause{"replaced": lease.CauseReplaced, "done": lease.CauseDone}
+	causes = map[string]lease.Cause{"replaced": lease.CauseReplaced, "done": lease.CauseDone, "moved": lease.CauseMoved}
 )
 
 // TestScripts runs each block in testdata on a new client. A "plain" block uses a plain client, and
 // a "session" block uses a session with a TTL of 100. An input line is a command or event, followed
-// by a seq, a lock, a cause or "shared". Line n runs at time n, and its output is the verdict and
+// by a seq, locks, a cause or "shared". Line n runs at time n, and its output is the verdict and
 // the resulting state.
 func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
@@ -54,24 +54,28 @@ func TestScripts(t *testing.T) {
 func parse(t *testing.T, fields []string, now lease.Instant) any {
 	args := Acquire{Now: now}
 	var cause lease.Cause
+	var lock string
 	for _, arg := range fields[1:] {
 		if seq, err := strconv.ParseUint(arg, 10, 64); err == nil {
 			args.Seq = seq
 		} else if arg == "shared" {
-			args.Options.Mode = lease.Shared
+			args.Claims[0].Mode = lease.Shared
 		} else if causes[arg] != 0 {
 			cause = causes[arg]
 		} else {
-			args.Lock = arg
+			lock = arg
+			args.Claims = append(args.Claims, lease.Claim{Lock: lock})
 		}
 	}
 	switch fields[0] {
 	case "check":
-		return &CheckBusy{Lock: args.Lock}
+		return &CheckBusy{Lock: lock}
 	case "keepalive":
 		return &KeepAlive{Now: now}
 	case "acquire":
 		return &args
+	case "refuse":
+		return &Refuse{Lock: lock}
 	case "cancel":
 		return &Cancel{Seq: args.Seq}
 	}
@@ -79,7 +83,7 @@ func parse(t *testing.T, fields []string, now lease.Instant) any {
 	if !ok {
 		t.Fatalf("invalid line %q", fields)
 	}
-	notify := event(eventType, args.Lock)
+	notify := event(eventType, lock)
 	notify.Event.Cause = cause
 	notify.Event.Revoked = eventType == lease.EventRevoked
 	notify.Event.Detail = &lease.EventDetail{Deadlock: new(lease.Deadlock)}

@@ -80,7 +80,7 @@ func (s *subgraph) stepsOfQueues(group []int) []int {
 	step := make([]int, len(s.locks))
 	var moved []int // in the order of their steps
 	moveIfPossible := func(l, inStep int) {
-		first := s.locks[l].node.queue.first
+		first := s.locks[l].node.queue.First()
 		canMove := first == nil || blocking[l] < first.need()
 		if canMove && step[l] == 0 {
 			step[l] = inStep

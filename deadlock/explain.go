@@ -25,8 +25,8 @@ func (g *Graph) explain(req *Explain) (*lease.Deadlock, error) {
 
 	g.searchFrom(requester, requester.waitsFor)
 	e := &explainer{visits: &g.summary.Visits}
-	if req.Rule != AnyCycle {
-		e.stuck = g.findStuck(req.Rule)
+	if req.Rule == Stuck {
+		e.stuck = g.findStuck()
 	}
 	members := e.cycleMembers(requester)
 	if !slices.Contains(members, req.Victim) {
@@ -133,7 +133,7 @@ func (e *explainer) walk(start, target *clientNode) []edge {
 			slices.SortFunc(blockers, func(a, b blocker) int { return cmp.Compare(a.token, b.token) })
 		}
 		if e.stuck == nil {
-			for a := c.ahead; a != nil && !seen[a]; a = a.ahead {
+			for a := c.link.Ahead(); a != nil && !seen[a]; a = a.link.Ahead() {
 				blockers = append(blockers, blocker{clientNode: a, mode: a.mode})
 			}
 		}

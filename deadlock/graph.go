@@ -1,10 +1,12 @@
 package deadlock
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/lockactor/queue"
 	"github.com/leasekeeper/lkactor/lockactor/slicemap"
 )
 
@@ -30,11 +32,9 @@ type clientNode struct {
 	age    lease.Age // client.Age, copied to save the search a cache miss
 	holds  int       // the number of locks in the graph that the client holds
 
-	waitsFor      *lockNode // nil unless the client is queued
-	mode          lease.Mode
-	limit         uint32 // see limitOf
-	leaf          int    // in the tree of its queue
-	ahead, behind *clientNode
+	waitsFor *lockNode // nil unless the client is queued
+	mode     lease.Mode
+	link     queue.Element[*clientNode] // in the queue of waitsFor, with the limit from limitOf
 
 	clientMarks
 }
@@ -42,7 +42,7 @@ type clientNode struct {
 type lockNode struct {
 	name    string
 	holders slicemap.Map[*clientNode, blocker]
-	queue   queue
+	queue   queue.Queue[*clientNode]
 
 	lockMarks
 }
@@ -65,7 +65,9 @@ func (g *Graph) Handle(request any, r *Response) (response any, err error) {
 	case *Explain:
 		return g.explain(req)
 	case *HasDeadlock:
-		return g.hasDeadlock(req.Rule), nil
+		return g.hasDeadlock(), nil
+	case *PlaceCausesDeadlock:
+		return g.placeCausesDeadlock(req.Waiter)
 	case *Update:
 		err = g.update(req)
 	case *Remove:
@@ -105,7 +107,7 @@ func (g *Graph) apply(l *lockNode, e *lease.Event) error {
 		return nil
 	}
 	// The node of an empty lock is free, so it takes the name of the next lock with its number.
-	if l.queue.len == 0 && l.holders.Len() == 0 {
+	if l.queue.Len() == 0 && l.holders.Len() == 0 {
 		l.name = e.Lock
 	}
 	if l.name != e.Lock {
@@ -171,8 +173,8 @@ func (g *Graph) remove(lock int) error {
 	if l == nil {
 		return fmt.Errorf("deadlock: lock %d is not in the graph", lock)
 	}
-	for l.queue.len > 0 {
-		l.queue.last.dequeue()
+	for l.queue.Len() > 0 {
+		l.queue.First().dequeue()
 	}
 	for l.holders.Len() > 0 {
 		g.removeHolder(l, l.holders.At(0).clientNode)
@@ -194,8 +196,8 @@ func (g *Graph) findVictims(req *FindVictims) ([]*lease.ClientInfo, error) {
 		return nil, nil
 	}
 	g.summary.Cycles++
-	if req.Rule != AnyCycle {
-		return g.findStuck(req.Rule).victims(r), nil
+	if req.Rule == Stuck {
+		return g.findStuck().victims(r), nil
 	}
 	victims := g.victims(r)
 	if len(victims) == 0 {
@@ -259,39 +261,39 @@ func (g *Graph) removeHolder(l *lockNode, c *clientNode) {
 	g.summary.Holders--
 }
 
-// enqueue adds c at the end of the queue of l, or in the place of its predecessor (N13).
+// enqueue adds c to the queue of l by its number, or in the place of its predecessor (N13).
 func (g *Graph) enqueue(c *clientNode, l *lockNode, e *lease.Event) error {
-	c.mode = e.Mode
-	c.limit = limitOf(&e.Options)
-	if e.Detail == nil || e.Detail.Predecessor == nil {
-		l.queue.push(c)
-	} else {
+	end := l.queue.NextNumber()
+	number := cmp.Or(e.Number, end)
+	if e.Detail != nil && e.Detail.Predecessor != nil {
 		predecessor, err := g.waiter(e.Detail.Predecessor)
 		if err != nil || predecessor.waitsFor != l {
 			return fmt.Errorf("client %q is not queued", e.Detail.Predecessor.Name)
 		}
-		l.queue.displace(predecessor, c)
+		// The predecessor waits at the end of the queue for the event that withdraws it.
+		number = predecessor.link.Number()
+		limit := predecessor.link.Limit()
+		l.queue.Remove(&predecessor.link)
+		l.queue.Insert(&predecessor.link, predecessor, end, limit)
 	}
+	if l.queue.Has(number) {
+		return fmt.Errorf("another request has number %d", number)
+	}
+	c.mode = e.Mode
 	c.waitsFor = l
+	l.queue.Insert(&c.link, c, number, limitOf(&e.Options))
 	return nil
 }
 
 func (c *clientNode) dequeue() {
-	c.waitsFor.queue.remove(c)
+	c.waitsFor.queue.Remove(&c.link)
 	c.waitsFor = nil
 }
 
-// withdraw dequeues c, and counts it if that raises a need. Needs only fall along a queue, so none
-// rises unless that of the next waiter does.
+// withdraw dequeues c, and counts it if that raises a need.
 func (g *Graph) withdraw(c *clientNode) {
-	next := c.behind
-	if next == nil {
-		c.dequeue()
-		return
-	}
-	before := next.need()
-	c.dequeue()
-	if next.need() > before {
+	if c.lowersNeed() {
 		g.summary.RaisedNeeds++
 	}
+	c.dequeue()
 }

@@ -26,11 +26,9 @@ const (
 	// AnyCycle is the rule of plain logs. A waiter has edges to the holders of its lock and to the
 	// waiters ahead of it, and every cycle is a deadlock (D1).
 	AnyCycle Rule = iota
-	// HolderCycle ignores the edges between waiters (N8). It finds the same deadlocks, but a client
-	// that is only queued ahead of a cycle is not a victim. It is the rule of cluster version 1.
-	HolderCycle
-	// Stuck is like HolderCycle, but a cycle through a semaphore is a deadlock only if no holder
-	// that can still finish would resolve it (N11). The other cycles stay in the graph.
+	// Stuck is the rule of live engines. It ignores the edges between waiters, so a client that is
+	// only queued ahead of a cycle is not a victim (N8). A cycle through a semaphore is a deadlock
+	// only if no holder that can still finish would resolve it (N11). The others stay in the graph.
 	Stuck
 )
 
@@ -54,11 +52,17 @@ type Explain struct {
 	Rule      Rule // as in the FindVictims that chose Victim
 }
 
-// HasDeadlock is the query that searches the whole graph for a deadlock. The response is a bool.
-// There is none between operations (D6), so one in a restored graph means that the snapshot is
-// corrupt.
-type HasDeadlock struct {
-	Rule Rule
+// HasDeadlock is the query that searches the whole graph for a deadlock under the rule Stuck. The
+// response is a bool. There is none between operations (D6), so one in a restored graph means that
+// the snapshot is corrupt.
+type HasDeadlock struct{}
+
+// PlaceCausesDeadlock is the query whether Waiter, which has just joined a queue ahead of others,
+// has lowered the need of one of them and left a session stuck (N15). Waiter need not be on that
+// cycle, so [FindVictims] would not find it. The response is a bool. The query is invalid unless
+// Waiter is queued.
+type PlaceCausesDeadlock struct {
+	Waiter *lease.ClientInfo
 }
 
 // FindCircular is the command that finds the circular holders of the given locks, and of all locks
@@ -86,7 +90,7 @@ type Response struct {
 
 // A Summary describes the size of a graph and the work that it has done.
 type Summary struct {
-	Holders int    // the number of holders, which bounds a search under any rule but AnyCycle
+	Holders int    // the number of holders, which bounds a search under the rule Stuck
 	Visits  uint64 // the edges that all searches and explanations so far have examined
 	Cycles  uint64 // the searches so far that found a cycle, whether or not it was a deadlock
 	// RaisedNeeds counts the withdrawals so far that have raised the need of another waiter (N11).

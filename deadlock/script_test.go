@@ -15,15 +15,12 @@ import (
 
 // TestScripts runs each block in testdata on a new graph. Clients are named by their ages, and
 // locks by capital letters. An input line is "CLIENT VERB LOCK [shared|LIMIT]", "remove LOCK",
-// "CLIENT displaces LOCK CLIENT", "search CLIENT" or "circular LOCK". The argument holder-cycle or
-// stuck selects that rule.
+// "CLIENT displaces LOCK CLIENT", "search CLIENT" or "circular LOCK". The argument stuck selects that
+// rule.
 func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			h := harness{rule: AnyCycle}
-			if d.HasArg("holder-cycle") {
-				h.rule = HolderCycle
-			}
 			if d.HasArg("stuck") {
 				h.rule = Stuck
 			}
@@ -71,6 +68,7 @@ func TestInvalidRequestChangesNothing(t *testing.T) {
 		h.update(t, "2 releases A"),
 		&Remove{Lock: lockNumber("Z")},
 		&FindVictims{},
+		&PlaceCausesDeadlock{Waiter: h.client("1")},
 		&FindVictims{Requester: h.client("1")},
 		&FindVictims{Requester: h.client("9")},
 		&Explain{Requester: h.client("3"), Victim: h.client("2")},
@@ -184,7 +182,7 @@ func (h *harness) circular(t *testing.T, lock string) string {
 
 func (h *harness) search(t *testing.T, requester *lease.ClientInfo) (out string) {
 	victims := handle[*Response](t, h, &FindVictims{Requester: requester, Rule: h.rule}).Victims
-	if found := handle[bool](t, h, &HasDeadlock{Rule: h.rule}); found != (len(victims) > 0) {
+	if found := handle[bool](t, h, &HasDeadlock{}); found != (len(victims) > 0) {
 		t.Errorf("HasDeadlock = %v, but there are %d victims", found, len(victims))
 	}
 	if len(victims) == 0 {

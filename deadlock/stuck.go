@@ -26,7 +26,7 @@ type stuckSet struct {
 
 // findStuck returns the stuck set of the locks that the current search has reached. It starts with
 // all waiters, and removes those that can finish.
-func (g *Graph) findStuck(rule Rule) *stuckSet {
+func (g *Graph) findStuck() *stuckSet {
 	sub := g.copyReached()
 	s := &stuckSet{
 		subgraph:    sub,
@@ -38,10 +38,7 @@ func (g *Graph) findStuck(rule Rule) *stuckSet {
 	}
 	for w := range s.waiters {
 		s.has[w] = true
-		s.needs[w] = 1
-		if rule == Stuck {
-			s.needs[w] = s.waiters[w].node.need()
-		}
+		s.needs[w] = s.waiters[w].node.need()
 	}
 
 	var free []int
@@ -53,16 +50,6 @@ func (g *Graph) findStuck(rule Rule) *stuckSet {
 	}
 	s.remove(free)
 	return s
-}
-
-// need returns the number of holders that keep c waiting for as long as they stay (N11). No request
-// overtakes another, so the limits of those ahead count too.
-func (c *clientNode) need() uint32 {
-	l := c.waitsFor
-	if l.holders.Len() > 0 && l.holders.At(0).mode != lease.Shared {
-		return 1
-	}
-	return l.queue.lowestLimit(c)
 }
 
 // contains reports whether c is stuck. The current search must have reached a lock that c holds.
@@ -165,7 +152,19 @@ func (s *stuckSet) extendPaths(from []int, hasPath, followed []bool) {
 }
 
 // hasDeadlock reports whether any client in the graph is stuck.
-func (g *Graph) hasDeadlock(rule Rule) bool {
-	g.searchFrom(nil, g.locks...)
-	return slices.Contains(g.findStuck(rule).has, true)
+func (g *Graph) hasDeadlock() bool { return g.reachesStuck(g.locks...) }
+
+func (g *Graph) placeCausesDeadlock(waiter *lease.ClientInfo) (bool, error) {
+	c, err := g.waiter(waiter)
+	if err != nil {
+		return false, err
+	}
+	// No session was stuck before, so the holders of this lock are among any that are now.
+	return c.lowersNeed() && g.reachesStuck(c.waitsFor), nil
+}
+
+// reachesStuck reports whether a stuck client is reachable from one of the locks.
+func (g *Graph) reachesStuck(locks ...*lockNode) bool {
+	g.searchFrom(nil, locks...)
+	return slices.Contains(g.findStuck().has, true)
 }

@@ -75,7 +75,7 @@ func (g *Graph) victims(r *clientNode) []*lease.ClientInfo {
 		}
 		// A path that enters the queue can take a detour through any waiter ahead.
 		behind := noPath
-		for c := l.rear; c != nil; c = c.ahead {
+		for c := l.rear; c != nil; c = c.link.Ahead() {
 			consider(c, max(behind, l.out))
 			behind = min(behind, g.marks(c).in)
 		}
@@ -155,7 +155,7 @@ func (g *Graph) enterQueue(c *clientNode, cost lease.Age) {
 		l.rear = c
 	}
 	// Stop at the first waiter that was reached before, because all those ahead of it were too.
-	for ; c != nil && !g.marks(c).reached; c = c.ahead {
+	for ; c != nil && !g.marks(c).reached; c = c.link.Ahead() {
 		g.summary.Visits++
 		c.reached = true
 	}

@@ -1,12 +1,14 @@
 package lockactor
 
 import (
+	"cmp"
 	"container/heap"
 	"errors"
 	"fmt"
 
 	"github.com/leasekeeper/lkactor/lockactor/cell"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/lockactor/queue"
 	"github.com/leasekeeper/lkactor/lockactor/record"
 	"github.com/leasekeeper/lkactor/lockactor/slicemap"
 )
@@ -17,8 +19,8 @@ type Lock struct {
 	name    string      // empty unless a lock is loaded
 	counter lease.Token // the last token issued (Q2)
 
-	holders   list                                   // in token order
-	queue     list                                   // next in line first
+	holders   queue.Queue[*node]                     // in token order
+	queue     queue.Queue[*node]                     // in the order of arrival
 	byClient  slicemap.Map[*lease.ClientInfo, *node] // the nodes of both lists
 	spare     *node                                  // an unused node that saves an allocation, or nil
 	deadlines deadlineHeap                           // the holders, ordered by deadline
@@ -41,6 +43,8 @@ func (l *Lock) Handle(request any, r *Response) (response any, err error) {
 	switch q := request.(type) {
 	case *Describe:
 		return l.describe(q)
+	case *IsFree:
+		return l.isFree(&q.Options, q.Number), nil
 	case *FindHolder:
 		return l.findHolder(q.Token), nil
 	case *Read:
@@ -66,6 +70,10 @@ func (l *Lock) execute(command any, r *Response) error {
 		return l.loadAndExecute(c, r)
 	case *Acquire:
 		return l.acquire(c, r)
+	case *GrantTurn:
+		return l.grantTurn(c, r)
+	case *Start:
+		return l.start(c, r)
 	case *Renew:
 		if c.Deadline <= c.Now {
 			return fmt.Errorf("lockactor: Renew.Deadline is %d, but must be after Now, %d", c.Deadline, c.Now)
@@ -129,17 +137,19 @@ func (l *Lock) acquire(c *Acquire, r *Response) error {
 		return fmt.Errorf("lockactor: client %q already holds or awaits lock %q", c.Client.Name, l.name)
 	}
 	o := &c.Options
-	if err := checkOptions(o); err != nil {
+	if err := CheckOptions(o); err != nil {
 		return fmt.Errorf("lockactor: %w", err)
 	}
-	request := lease.Entry{Lock: l.name, Client: c.Client, Options: *o, Since: c.Now, Deadline: lease.Never}
-	if l.turnAway(&request, r) {
+	if l.queue.Has(c.Number) {
+		return fmt.Errorf("lockactor: lock %q already has a request with number %d", l.name, c.Number)
+	}
+	request := l.newRequest(c)
+	if l.turnAway(&request, c.Now, r) {
 		return nil
 	}
 
-	// Even a compatible request must not overtake a queued one (Q1).
-	mustWait := l.queue.len > 0 || !l.compatible(o)
-	queueFull := o.MaxQueue != 0 && uint32(l.queue.len) >= o.MaxQueue
+	mustWait := !l.isFree(o, request.Number)
+	queueFull := o.MaxQueue != 0 && uint32(l.queue.Len()) >= o.MaxQueue
 	if mustWait && (o.NoWait || queueFull) {
 		r.OK = false
 		return nil
@@ -156,12 +166,28 @@ func (l *Lock) acquire(c *Acquire, r *Response) error {
 	}
 	l.enqueue(n)
 	queued := r.emit(lease.EventQueued, 0, c.Now, &n.Entry)
-	queued.Position = l.queue.len
+	queued.Position = int32(l.position(n))
 	return nil
 }
 
-// checkOptions returns an error if the options contradict the rules (N5, N13, N14).
-func checkOptions(o *lease.Options) error {
+func (l *Lock) newRequest(c *Acquire) lease.Entry {
+	request := lease.Entry{
+		Lock:     l.name,
+		Client:   c.Client,
+		Options:  c.Options,
+		Since:    c.Now,
+		Deadline: lease.Never,
+		SetSize:  c.SetSize,
+		Number:   cmp.Or(c.Number, l.queue.NextNumber()),
+	}
+	if request.InSet() {
+		request.Since = c.SetSince
+	}
+	return request
+}
+
+// CheckOptions returns an error if the options contradict the rules (N5, N13, N14).
+func CheckOptions(o *lease.Options) error {
 	needsExclusive := o.MinHold != 0 || o.Latest != 0 || o.Once != ""
 	switch {
 	case o.TTL < 0 || o.MinHold < 0 || o.Latest < 0:
@@ -179,31 +205,42 @@ func (l *Lock) compatible(o *lease.Options) bool {
 	switch {
 	case l.minHold != nil:
 		return false
-	case l.holders.len == 0:
+	case l.holders.Len() == 0:
 		return true
-	case o.Mode != lease.Shared || l.holders.first.Mode != lease.Shared:
+	case o.Mode != lease.Shared || l.holders.First().Mode != lease.Shared:
 		// All holders have the same mode, so the first one stands for the rest.
 		return false
 	}
-	return o.Limit == 0 || uint32(l.holders.len) < o.Limit
+	return o.Limit == 0 || uint32(l.holders.Len()) < o.Limit
 }
 
-// advance grants requests from the head of the queue while they are compatible (Q3).
+// isFree reports whether a request with options o and the given arrival number can be granted now.
+// Even a compatible request must not overtake an older one (Q1).
+func (l *Lock) isFree(o *lease.Options, number uint64) bool {
+	first := l.queue.First()
+	return (first == nil || number < first.Number) && l.compatible(o)
+}
+
+// advance grants requests from the head of the queue while they are compatible (Q3). It stops at a
+// set, whose other locks may be busy.
 func (l *Lock) advance(now lease.Instant, r *Response) {
-	wasHeld := l.holders.len > 0
-	for l.queue.len > 0 && l.compatible(&l.queue.first.Options) {
-		n := l.queue.first
-		l.dequeue(n)
-		waited := now.Sub(n.Since) // before grant overwrites Since
-		granted := l.grant(n, now, r)
-		granted.FromQueue = true
-		granted.Waited = waited
+	wasHeld := l.holders.Len() > 0
+	for n := l.queue.First(); n != nil && !n.InSet() && l.compatible(&n.Options); n = l.queue.First() {
+		l.grantFirst(now, r)
 		r.Joined = wasHeld
 	}
 }
 
+func (l *Lock) grantFirst(now lease.Instant, r *Response) {
+	n := l.queue.First()
+	l.dequeue(n)
+	granted := l.grant(n, now, r)
+	granted.FromQueue = true
+}
+
 // grant turns n into a lease that starts now and has the next token (T2, Q2).
 func (l *Lock) grant(n *node, now lease.Instant, r *Response) *lease.Event {
+	waited := now.Sub(n.Since)
 	l.counter++
 	n.Token = l.counter
 	n.Since = now
@@ -217,7 +254,9 @@ func (l *Lock) grant(n *node, now lease.Instant, r *Response) *lease.Event {
 		l.recordVersion(n.Latest)
 	}
 	l.addHolder(n)
-	return r.emit(lease.EventGranted, 0, now, &n.Entry)
+	granted := r.emit(lease.EventGranted, 0, now, &n.Entry)
+	granted.Waited = waited
+	return granted
 }
 
 func (l *Lock) renew(c *Renew, r *Response) bool {

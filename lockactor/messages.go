@@ -30,6 +30,29 @@ type Acquire struct {
 	Now     lease.Instant
 	Client  *lease.ClientInfo
 	Options lease.Options
+	// Number is the request's arrival number, which no queued request may have. The request goes
+	// ahead of those with higher numbers. Zero puts it behind all others.
+	Number uint64
+	// SetSize and SetSince are set if the request is part of a set: the number of its locks, and
+	// when it arrived. Once queued, a set is granted only by [GrantTurn] (N15).
+	SetSize  uint16
+	SetSince lease.Instant
+}
+
+// GrantTurn is the command that grants the lock to the set of [Summary.Turn], and then advances the
+// queue (N15). It is invalid if no set has its turn.
+type GrantTurn struct {
+	Now lease.Instant
+}
+
+// Start is the command that gives Client's lease a TTL and a minimum hold, either of which may be
+// zero. They count from Now, when its set has been granted (N15). It is invalid unless Client has a
+// lease that is not revoked.
+type Start struct {
+	Now     lease.Instant
+	Client  *lease.ClientInfo
+	TTL     lease.Duration
+	MinHold lease.Duration
 }
 
 // Renew is the command that sets the deadline of Client's lease (L2, N7). A revoked lease does not
@@ -75,7 +98,7 @@ type Expire struct {
 }
 
 // Advance is the command that grants requests from the head of the queue while they are compatible
-// (Q3).
+// (Q3). Like every command that advances the queue, it stops at a set; see [Summary.Turn].
 type Advance struct {
 	Now lease.Instant
 }
@@ -136,6 +159,11 @@ type Summary struct {
 	Values     int
 	ValueBytes int  // the total length of the keys and values
 	MinHold    bool // an ended lease blocks the lock (N10)
+
+	// Turn is the session whose set is first in the queue and compatible, or nil. The queue stands
+	// still until the lock's owner sends [GrantTurn], or withdraws that request (N15).
+	Turn       *lease.ClientInfo
+	TurnNumber uint64 // the arrival number of that request
 }
 
 // InUse reports whether the lock has a holder, a waiter or a minimum hold. Otherwise it is idle.
@@ -160,6 +188,13 @@ type Description struct {
 
 	Request  *lease.Entry // of Describe.Waiter
 	Position int          // of Describe.Waiter; 1 is next in line
+}
+
+// IsFree is the query whether a request with these options and this arrival number would be granted
+// now: it is compatible, and no older one is queued (N15). The response is a bool.
+type IsFree struct {
+	Options lease.Options
+	Number  uint64
 }
 
 // FindHolder is the query for the lease with Token. The response is a *lease.Entry, which is nil if

@@ -7,15 +7,15 @@ import (
 	"slices"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/lockactor/queue"
 )
 
 // A node is a lease or request in one of a lock's lists.
 type node struct {
 	lease.Entry
-	prev, next               *node
-	prevVersion, nextVersion *node // see skipIndex
-	number                   int64 // increases along the list; see list.position
-	heapIndex                int32 // in Lock.deadlines
+	link                     queue.Element[*node] // in Lock.holders or Lock.queue
+	prevVersion, nextVersion *node                // see skipIndex
+	heapIndex                int32                // in Lock.deadlines
 }
 
 // newNode returns the node for a client's new lease or request. The caller must add it to the
@@ -32,17 +32,17 @@ func (l *Lock) newNode(entry lease.Entry) *node {
 }
 
 func (l *Lock) enqueue(n *node) {
-	l.queue.push(n)
+	l.queue.Insert(&n.link, n, n.Number, 0)
 	l.skips.add(n)
 }
 
 func (l *Lock) dequeue(n *node) {
-	l.queue.remove(n)
+	l.queue.Remove(&n.link)
 	l.skips.remove(n)
 }
 
 func (l *Lock) addHolder(n *node) {
-	l.holders.push(n)
+	l.holders.Insert(&n.link, n, uint64(n.Token), 0)
 	heap.Push(&l.deadlines, n)
 	if n.Limit != 0 {
 		l.slots.add(n.Slot)
@@ -52,7 +52,7 @@ func (l *Lock) addHolder(n *node) {
 // remove deletes a lease or request, and keeps its node for reuse.
 func (l *Lock) remove(n *node) {
 	if n.Granted() {
-		l.holders.remove(n)
+		l.holders.Remove(&n.link)
 		heap.Remove(&l.deadlines, int(n.heapIndex))
 		if n.Limit != 0 {
 			l.slots.remove(n.Slot)
@@ -78,87 +78,17 @@ func (l *Lock) find(client *lease.ClientInfo, token lease.Token) *node {
 	return n
 }
 
-// A list is a doubly linked list of nodes.
-type list struct {
-	first, last *node
-	len         int32
-	hasGaps     bool // a node was removed from the middle since the last renumbering
-}
+// position returns the position of a queued request, starting at 1.
+func (l *Lock) position(n *node) int { return l.queue.Position(&n.link) }
 
-func (l *list) push(n *node) {
-	n.prev = l.last
-	n.next = nil
-	if l.last != nil {
-		n.number = l.last.number + 1
-		l.last.next = n
-	} else {
-		n.number = 0
-		l.first = n
-	}
-	l.last = n
-	l.len++
-}
-
-// displace adds n at the position of old, and moves old to the end, where its removal leaves no
-// gap.
-func (l *list) displace(old, n *node) {
-	n.prev = old.prev
-	n.next = old.next
-	n.number = old.number
-	if n.prev != nil {
-		n.prev.next = n
-	} else {
-		l.first = n
-	}
-	if n.next != nil {
-		n.next.prev = n
-	} else {
-		l.last = n
-	}
-	l.push(old)
-}
-
-func (l *list) remove(n *node) {
-	if n.prev != nil && n.next != nil {
-		l.hasGaps = true
-	}
-	if n.prev != nil {
-		n.prev.next = n.next
-	} else {
-		l.first = n.next
-	}
-	if n.next != nil {
-		n.next.prev = n.prev
-	} else {
-		l.last = n.prev
-	}
-	l.len--
-}
-
-// position returns the position of n, starting at 1. Every poll of every waiter calls it, so it
-// must be fast. The nodes are numbered consecutively, which makes the position a subtraction. The
-// list is walked only to renumber it after a removal from the middle.
-func (l *list) position(n *node) int {
-	if n == l.last {
-		return int(l.len)
-	}
-	if l.hasGaps {
-		for other := l.first.next; other != nil; other = other.next {
-			other.number = other.prev.number + 1
-		}
-		l.hasGaps = false
-	}
-	return int(n.number-l.first.number) + 1
-}
-
-// appendTo appends copies of the first limit entries of the list, and returns the result.
-func (l *list) appendTo(entries []lease.Entry, limit int) []lease.Entry {
-	count := min(max(limit, 0), int(l.len))
+// appendEntries appends copies of the first limit entries of list, and returns the result.
+func appendEntries(entries []lease.Entry, list *queue.Queue[*node], limit int) []lease.Entry {
+	count := min(max(limit, 0), list.Len())
 	entries = slices.Grow(entries, count)
-	n := l.first
+	n := list.First()
 	for range count {
 		entries = append(entries, n.Entry)
-		n = n.next
+		n = n.link.Behind()
 	}
 	return entries
 }

@@ -230,20 +230,3 @@ func TestN11_SlotsBeyondOneWord(t *testing.T) {
 		t.Errorf("got slots %v, want %v", got, want)
 	}
 }
-
-// If a queue never empties, its node numbers eventually overflow an int32. Positions must stay
-// correct.
-func TestQueueNumbersPass32Bits(t *testing.T) {
-	var queue list
-	nodes := make([]node, 4)
-	queue.push(&nodes[0])
-	nodes[0].number = 1<<31 - 2
-	for i := 1; i < len(nodes); i++ {
-		queue.push(&nodes[i])
-	}
-	for i := range nodes {
-		if got := queue.position(&nodes[i]); got != i+1 {
-			t.Errorf("got position %d, want %d", got, i+1)
-		}
-	}
-}

@@ -80,15 +80,17 @@ func (x *skipIndex) version() int64 {
 // withValue returns the requests for a value, in queue order.
 func (x *skipIndex) withValue(value string) []*node {
 	return slices.SortedFunc(maps.Keys(x.byValue[value]), func(a, b *node) int {
-		return cmp.Compare(a.number, b.number)
+		return cmp.Compare(a.Number, b.Number)
 	})
 }
 
 // turnAway withdraws a new request at once if it is done or outdated, and reports whether it did.
-func (l *Lock) turnAway(request *lease.Entry, r *Response) bool {
+func (l *Lock) turnAway(request *lease.Entry, now lease.Instant, r *Response) bool {
 	withdraw := func(cause lease.Cause) *lease.Event {
-		r.emit(lease.EventQueued, cause, request.Since, request)
-		return r.emit(lease.EventWithdrawn, cause, request.Since, request)
+		r.emit(lease.EventQueued, cause, now, request)
+		withdrawn := r.emit(lease.EventWithdrawn, cause, now, request)
+		withdrawn.Waited = now.Sub(request.Since) // a set may have waited in other queues
+		return withdrawn
 	}
 	if request.Once != "" && l.isDone(request.Once) {
 		withdraw(lease.CauseDone)
@@ -110,7 +112,7 @@ func (l *Lock) turnAway(request *lease.Entry, r *Response) bool {
 func (l *Lock) newest() *lease.Successor {
 	recorded, _ := l.store.Read(record.LatestKey)
 	version := max(record.ParseVersion(recorded), l.skips.version())
-	for _, n := range []*node{l.holders.first, l.skips.firstVersion} {
+	for _, n := range []*node{l.holders.First(), l.skips.firstVersion} {
 		if n != nil && n.Latest == version {
 			return &lease.Successor{Latest: version, Client: n.Client}
 		}
@@ -123,10 +125,10 @@ func (l *Lock) newest() *lease.Successor {
 func (l *Lock) replace(n *node, now lease.Instant, r *Response) {
 	first := l.skips.firstVersion
 	// If the wait began anew with each version, a hung holder would never raise an alert.
-	n.Since = first.Since
-	l.queue.displace(first, n)
+	n.Since = min(n.Since, first.Since)
+	n.Number = first.Number
 	queued := r.emit(lease.EventQueued, 0, now, &n.Entry)
-	queued.Position = int32(l.queue.position(n))
+	queued.Position = int32(l.position(first))
 	queued.Detail = &lease.EventDetail{Predecessor: first.Client}
 
 	detail := &lease.EventDetail{Successor: &lease.Successor{Latest: n.Latest, Client: n.Client}}
@@ -134,7 +136,7 @@ func (l *Lock) replace(n *node, now lease.Instant, r *Response) {
 		withdrawn := l.withdraw(l.skips.firstVersion, lease.CauseReplaced, now, r)
 		withdrawn.Detail = detail
 	}
-	l.skips.add(n)
+	l.enqueue(n)
 }
 
 // recordVersion stores the version of a grant. It leaves the highest accepted token as it is.

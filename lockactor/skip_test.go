@@ -41,20 +41,19 @@ func TestLoadIndexesVersionsAndValues(t *testing.T) {
 	}
 }
 
-// The test cuts the queue on both sides of the affected requests, so that a walk from either end
-// would miss them.
+// The test disguises the other requests as affected ones, so that a walk of the queue would find them.
 func TestS_SkippingDoesNotWalkTheQueue(t *testing.T) {
 	h := newHarness(t, State{Name: "L"})
 	for _, request := range []string{"a", "b", "c", "old latest=1", "same once=x", "d", "e"} {
 		h.run(strings.Fields("0 acquire " + request))
 	}
-	h.lock.queue.first.next = nil
-	h.lock.queue.last.prev = nil
+	for _, name := range []string{"b", "c", "d", "e"} {
+		n := h.lock.find(h.clients[name], 0)
+		n.Latest = 1
+		n.Once = "x"
+	}
 
 	h.want("1 acquire new latest=3", "ok, queued new at 3 since 0, withdrawn old (replaced) by new's version 3")
-	if h.lock.queue.hasGaps {
-		t.Error("after a replacement, the next poll must renumber the queue")
-	}
 	h.want("1 acquire late latest=2", "ok, queued late (replaced), withdrawn late (replaced) by new's version 3")
 	h.want("1 mark-done once=x token=1", "ok, withdrawn same (done)")
 }

@@ -1,6 +1,7 @@
 package lockactor
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -9,18 +10,22 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-func (l *Lock) inUse() bool { return l.holders.len > 0 || l.queue.len > 0 || l.minHold != nil }
+func (l *Lock) inUse() bool { return l.holders.Len() > 0 || l.queue.Len() > 0 || l.minHold != nil }
 
 func (l *Lock) summary() Summary {
 	s := Summary{
 		LastToken:  l.counter,
 		Accepted:   l.store.Accepted(),
 		Deadline:   lease.Never,
-		Holders:    int(l.holders.len),
-		Waiters:    int(l.queue.len),
+		Holders:    l.holders.Len(),
+		Waiters:    l.queue.Len(),
 		Values:     l.store.Len(),
 		ValueBytes: l.store.Bytes(),
 		MinHold:    l.minHold != nil,
+	}
+	if n := l.turn(); n != nil {
+		s.Turn = n.Client
+		s.TurnNumber = n.Number
 	}
 	// A lock with a minimum hold has no holders, because no request is compatible with it (N10).
 	if l.minHold != nil {
@@ -33,8 +38,8 @@ func (l *Lock) summary() Summary {
 
 func (l *Lock) describe(q *Describe) (*Description, error) {
 	d := &Description{
-		Holders:       l.holders.appendTo(nil, q.MaxHolders),
-		Waiters:       l.queue.appendTo(nil, q.MaxWaiters),
+		Holders:       appendEntries(nil, &l.holders, q.MaxHolders),
+		Waiters:       appendEntries(nil, &l.queue, q.MaxWaiters),
 		MinHold:       clone(l.minHold),
 		QueuedVersion: l.skips.version(),
 	}
@@ -46,12 +51,12 @@ func (l *Lock) describe(q *Describe) (*Description, error) {
 		return nil, fmt.Errorf("lockactor: client %q is not queued for lock %q", q.Waiter.Name, l.name)
 	}
 	d.Request = clone(&n.Entry)
-	d.Position = l.queue.position(n)
+	d.Position = l.position(n)
 	return d, nil
 }
 
 func (l *Lock) findHolder(token lease.Token) *lease.Entry {
-	for n := l.holders.first; n != nil; n = n.next {
+	for n := l.holders.First(); n != nil; n = n.link.Behind() {
 		if n.Token == token {
 			return clone(&n.Entry)
 		}
@@ -68,8 +73,8 @@ func clone(e *lease.Entry) *lease.Entry {
 }
 
 func (l *Lock) state() *State {
-	entries := l.holders.appendTo(nil, math.MaxInt)
-	entries = l.queue.appendTo(entries, math.MaxInt)
+	entries := appendEntries(nil, &l.holders, math.MaxInt)
+	entries = appendEntries(entries, &l.queue, math.MaxInt)
 	return &State{
 		Name:      l.name,
 		LastToken: l.counter,
@@ -129,12 +134,16 @@ func (l *Lock) loadEntries(s *State) error {
 			return errors.New("each lease or request must have a client of its own")
 		}
 		e.Lock = s.Name
-		if err := checkOptions(&e.Options); err != nil {
+		if err := CheckOptions(&e.Options); err != nil {
 			return err
 		}
 		if !e.Granted() {
 			if version := l.skips.version(); version != 0 && e.Latest != 0 && e.Latest != version {
 				return fmt.Errorf("versions %d and %d are both queued", version, e.Latest)
+			}
+			e.Number = cmp.Or(e.Number, l.queue.NextNumber())
+			if e.Number < l.queue.NextNumber() {
+				return fmt.Errorf("the request with number %d is out of order", e.Number)
 			}
 			l.enqueue(l.newNode(e))
 			continue
@@ -150,7 +159,7 @@ func (l *Lock) loadEntries(s *State) error {
 		l.addHolder(l.newNode(e))
 	}
 
-	if l.queue.len > 0 && l.compatible(&l.queue.first.Options) {
+	if l.queue.Len() > 0 && l.compatible(&l.queue.First().Options) {
 		return errors.New("the first waiter should have been granted the lock")
 	}
 	return nil

@@ -125,10 +125,6 @@ func describeResponse(resp *pb.Response) string {
 			out += fmt.Sprintf(" %s-%s->%s", e.Waiter.Name, e.Lock, e.Blocker.Name)
 		}
 		return out
-	case *pb.Response_Release:
-		if r.Release.Revoked {
-			return "release revoked"
-		}
 	case *pb.Response_GetLock:
 		out := "holders:"
 		for _, h := range r.GetLock.Lock.Holders {

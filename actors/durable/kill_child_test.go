@@ -100,7 +100,7 @@ func (m *testMember) answer(query string) (r report) {
 		if l := record.GetLock(); strings.HasPrefix(l.GetName(), contendedPrefix) {
 			r.Tokens[l.Name] = l.LastToken
 		} else if len(l.GetClaims()) > 0 {
-			r.Tokens[l.Name] = l.Claims[0].Token
+			r.Tokens[l.Name] = l.Entries[0].Token
 		}
 	}
 	return r

@@ -34,6 +34,7 @@ const (
 	CauseReplaced                        // N13
 	CauseDone                            // N14
 	CauseYielded                         // N15
+	CauseMoved                           // N15
 )
 
 var causeNames = [...]string{
@@ -47,6 +48,7 @@ var causeNames = [...]string{
 	CauseReplaced:       "replaced",
 	CauseDone:           "done",
 	CauseYielded:        "yielded",
+	CauseMoved:          "moved",
 }
 
 // String returns a short description such as "session expired".
@@ -57,6 +59,7 @@ type Event struct {
 	Type      EventType
 	Cause     Cause
 	FromQueue bool    // for EventGranted: the request had been queued
+	Partial   bool    // for EventGranted: the request is a set that still lacks other locks (N15)
 	Position  int32   // for EventQueued, unless it has a Cause: such a request is withdrawn at once
 	At        Instant // when the change took effect, which may be before it was noticed (T3)
 
@@ -64,7 +67,7 @@ type Event struct {
 	// (and Lock, for a deadlock). A rejected write sets only Lock and Token.
 	Entry
 
-	Waited Duration     // for EventGranted and EventWithdrawn: the time spent in the queue
+	Waited Duration     // for EventGranted and EventWithdrawn: the wait so far, in all queues
 	Detail *EventDetail // nil unless one of its fields applies
 }
 

@@ -52,6 +52,12 @@ type Options struct {
 	Once     string   // the value for which the work should succeed once (N14)
 }
 
+// A Claim is one lock of an acquire, with its options. An acquire with several is a set (N15).
+type Claim struct {
+	Lock string
+	Options
+}
+
 // An Entry is a client's queued request for a lock, or the lease that the request becomes when it
 // is granted. An Entry also describes a minimum hold: an ended lease that blocks the lock until
 // Deadline (N10).
@@ -61,11 +67,16 @@ type Entry struct {
 	Options
 
 	Token    Token   // zero while the request is queued
-	Since    Instant // when the lease was granted or the wait began; a replacement inherits it (N13)
+	Since    Instant // when the lease was granted, or when the wait began, in any queue (N13, N15)
 	Deadline Instant // the lease's own deadline, or Never if only its session has one (N4)
 	Slot     uint32  // meaningful if Limit is set (N11)
 	Revoked  bool    // the deadline can no longer be extended (N9)
+	SetSize  uint16  // the number of locks in the request's set, or 0 if it names only this one (N15)
+	Number   uint64  // the arrival number, by which the queue is ordered (N15)
 }
+
+// InSet reports whether the request names other locks too (N15).
+func (e *Entry) InSet() bool { return e.SetSize != 0 }
 
 // Granted reports whether the request has been granted.
 func (e *Entry) Granted() bool { return e.Token != 0 }

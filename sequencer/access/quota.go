@@ -19,7 +19,8 @@ const maxStoredBytes = 1 << 30
 type Quota struct {
 	// Sessions limits the open sessions, and therefore also the parked Acquire calls.
 	Sessions int
-	// Leases limits the sum of leases, queued requests and minimum holds.
+	// Leases limits the sum of leases, queued requests and minimum holds. A queued set counts as all
+	// its locks.
 	Leases int
 	// LeasesPerSession limits the leases of one session, and thus the size of a keepalive response.
 	LeasesPerSession int
@@ -43,7 +44,7 @@ func UserQuota() Quota {
 	return Quota{
 		Sessions:         2000,
 		Leases:           10_000,
-		LeasesPerSession: 1000,
+		LeasesPerSession: 2000,
 		Watches:          64,
 		StoredBytes:      16 << 20,
 		InFlight:         2048,

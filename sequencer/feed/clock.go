@@ -48,7 +48,7 @@ func (c Clock) Mark() *pb.Event {
 // Repeat returns the events that began the leases, requests and minimum holds of a snapshot, oldest
 // first. The snapshot must be of the clock's command. Repeat does not close it.
 func (c Clock) Repeat(s machine.Snapshot) ([]*pb.Event, error) {
-	sessions, locks, err := readClaims(s)
+	sessions, locks, err := readEntries(s)
 	if err != nil {
 		return nil, err
 	}
@@ -62,8 +62,8 @@ func (c Clock) Repeat(s machine.Snapshot) ([]*pb.Event, error) {
 		events = append(events, e)
 	}
 	for _, l := range locks {
-		for _, claim := range l.Claims {
-			add(claimEvent(claim, sessions[claim.SessionId]), l.Name, claim.Since, claim.Deadline)
+		for _, entry := range l.Entries {
+			add(entryEvent(entry, sessions[entry.SessionId]), l.Name, entry.Since, entry.Deadline)
 		}
 		if hold := l.MinHold; hold != nil {
 			e := &pb.Event{Type: pb.EventType_EVENT_TYPE_MIN_HOLD_STARTED, Session: hold.Session, Token: hold.Token}
@@ -76,8 +76,8 @@ func (c Clock) Repeat(s machine.Snapshot) ([]*pb.Event, error) {
 	return events, nil
 }
 
-// readClaims returns the sessions of a snapshot by ID, and the locks that are in use.
-func readClaims(s machine.Snapshot) (sessions map[string]*pb.SessionInfo, locks []*pb.LockState, err error) {
+// readEntries returns the sessions of a snapshot by ID, and the locks that are in use.
+func readEntries(s machine.Snapshot) (sessions map[string]*pb.SessionInfo, locks []*pb.LockState, err error) {
 	sessions = make(map[string]*pb.SessionInfo)
 	for {
 		records, err := s.Next()
@@ -91,28 +91,29 @@ func readClaims(s machine.Snapshot) (sessions map[string]*pb.SessionInfo, locks 
 			if info := record.GetSession().GetInfo(); info != nil {
 				sessions[info.Id] = info
 			}
-			if l := record.GetLock(); len(l.GetClaims()) > 0 || l.GetMinHold() != nil {
-				locks = append(locks, &pb.LockState{Name: l.Name, Claims: l.Claims, MinHold: l.MinHold})
+			if l := record.GetLock(); len(l.GetEntries()) > 0 || l.GetMinHold() != nil {
+				locks = append(locks, &pb.LockState{Name: l.Name, Entries: l.Entries, MinHold: l.MinHold})
 			}
 		}
 	}
 }
 
-func claimEvent(claim *pb.LockState_Claim, session *pb.SessionInfo) *pb.Event {
+func entryEvent(entry *pb.LockState_Entry, session *pb.SessionInfo) *pb.Event {
 	e := &pb.Event{
 		Type:    pb.EventType_EVENT_TYPE_GRANTED,
 		Session: session,
-		Mode:    claim.Options.Mode,
-		Limit:   claim.Options.Limit,
-		Latest:  claim.Options.Latest,
-		Once:    claim.Options.Once,
-		Token:   claim.Token,
-		Revoked: claim.Revoked,
+		Mode:    entry.Options.Mode,
+		Limit:   entry.Options.Limit,
+		Latest:  entry.Options.Latest,
+		Once:    entry.Options.Once,
+		Token:   entry.Token,
+		Revoked: entry.Revoked,
+		SetSize: entry.SetSize,
 	}
-	if claim.Token == 0 {
+	if entry.Token == 0 {
 		e.Type = pb.EventType_EVENT_TYPE_QUEUED
 	} else if e.Limit > 0 {
-		e.Slot = &claim.Slot
+		e.Slot = &entry.Slot
 	}
 	return e
 }

@@ -1,6 +1,7 @@
 package feed
 
 import (
+	"cmp"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -67,8 +68,9 @@ func (f *Feed) After(cmd *pb.Command, resp *pb.Response, m *machine.Machine) {
 	if r.outage != nil {
 		add(outageEvent(*r.outage, clock))
 	}
-	if e := outcomeEvent(cmd.GetRequest(), resp, clock); e != nil {
+	if e := outcomeEvent(resp, clock); e != nil {
 		addRequest(e, cmd, m)
+		e.Lock = cmp.Or(resp.GetAcquire().GetLock(), e.Lock) // only the response names one lock of a set
 		add(e)
 	}
 	if clock.now/markInterval > r.previous/markInterval || cmd.GetTick().GetWallTime() != nil {
@@ -81,9 +83,13 @@ func changeEvent(c *change, cmd *pb.Command, clock Clock) *pb.Event {
 	e.Time = clock.wall(c.At)
 	e.Limit = c.Limit
 	switch c.Type {
+	case lease.EventQueued:
+		if c.InSet() && c.Since < c.At {
+			e.Since = clock.wall(c.Since)
+		}
 	case lease.EventGranted:
 		e.Until = clock.wall(c.Deadline)
-		if c.FromQueue {
+		if c.FromQueue || c.Waited > 0 {
 			e.Since = clock.wall(c.At.Add(-c.Waited))
 		}
 	case lease.EventRenewed, lease.EventRevoked, lease.EventMinHoldStarted:
@@ -140,7 +146,7 @@ func outageEvent(o Outage, clock Clock) *pb.Event {
 }
 
 // outcomeEvent returns the event for a response that the changes of state do not show, or nil.
-func outcomeEvent(req *pb.Request, resp *pb.Response, clock Clock) *pb.Event {
+func outcomeEvent(resp *pb.Response, clock Clock) *pb.Event {
 	rejected := func(err *pb.Error) *pb.Event {
 		return &pb.Event{Type: pb.EventType_EVENT_TYPE_REJECTED, Time: clock.wall(clock.now), Error: err}
 	}
@@ -150,9 +156,7 @@ func outcomeEvent(req *pb.Request, resp *pb.Response, clock Clock) *pb.Event {
 	case *pb.Response_Acquire:
 		switch result.Acquire.Status {
 		case pb.AcquireStatus_ACQUIRE_STATUS_LOCKED:
-			if !req.GetAcquire().GetWillWait() {
-				return refusalEvent(result.Acquire, clock)
-			}
+			return refusalEvent(result.Acquire, clock)
 		case pb.AcquireStatus_ACQUIRE_STATUS_ALREADY_HELD:
 			return rejected(&pb.Error{Message: "the session already holds the lock"})
 		}

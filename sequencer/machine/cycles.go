@@ -58,11 +58,8 @@ func (m *Machine) addToGraph(l *lockRecord) {
 
 // deadlockRule returns the rule that is in force.
 func (m *Machine) deadlockRule() deadlock.Rule {
-	switch {
-	case m.live == nil:
+	if m.live == nil {
 		return deadlock.AnyCycle
-	case m.live.version < stuckVersion:
-		return deadlock.HolderCycle
 	}
 	return deadlock.Stuck
 }
@@ -74,6 +71,7 @@ func (m *Machine) deadlockRule() deadlock.Rule {
 // raises a need, or lets a waiter join a lock's holders, requires another. In the worst case, the
 // work is therefore linear per victim.
 func (m *Machine) breakCycles(c *clientRecord) (aborted []string) {
+	m.releaseAbandoned() // the request may have replaced sets that hold leases
 	if c.Waiting == "" {
 		return nil
 	}
@@ -163,11 +161,13 @@ func (m *Machine) abort(victim *clientRecord) (joined bool) {
 	return joined
 }
 
-// withdraw removes the queued request of c, if any, and advances that queue. It reports whether a
-// waiter joined existing holders as a result.
+// withdraw removes the queued request of c, if any, and advances that queue. Unless the request is
+// only moving, a set also releases the leases that it has taken. withdraw reports whether a waiter
+// joined existing holders as a result.
 func (m *Machine) withdraw(c *clientRecord, cause lease.Cause) (joined bool) {
 	if c.Waiting == "" {
 		return false
 	}
-	return m.releaseLock(c.Waiting, lockactor.Release{Client: c.info, Cause: cause}).Joined
+	joined = m.releaseLock(c.Waiting, lockactor.Release{Client: c.info, Cause: cause}).Joined
+	return m.releaseAbandoned() || joined
 }

@@ -14,6 +14,9 @@
 // changes global. It keeps the summary from each actor's latest response, and asks for everything
 // else. A lock that is idle has no actor: it is plain data in the machine.
 //
+// A lock's actor knows nothing of other locks, so the machine grants a request for several of them;
+// see sets.go.
+//
 // The machine answers no queries about a live engine. Package query does that through a [Reader].
 //
 // A [Host] decides where the actors run. A new machine calls their handlers directly, and package

@@ -75,6 +75,7 @@ func (m *Machine) Recover(floor lease.Token) {
 			m.releaseLock(c.Waiting, lockactor.Release{Client: c.info, Cause: lease.CauseRevoked, DeferAdvance: true})
 		}
 	}
+	m.giveTurns() // none is left, but sets release the leases that they have kept
 	for c := range m.clients.all {
 		m.revokeAll(c, lease.CauseRevoked)
 	}

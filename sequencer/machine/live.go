@@ -22,6 +22,10 @@ type liveState struct {
 	// whether a setting has been applied, because drops raise it too (E4).
 	configuredFloor lease.Token
 
+	lastNumber uint64 // the last arrival number (N15)
+	sets       setAgenda
+	waitStarts deadlines // of the queued requests, by client index
+
 	locks     lockIndex
 	sessions  sessionIndex
 	usage     map[string]Usage // by user
@@ -34,6 +38,7 @@ func NewLive() *Machine {
 	m := newMachine(0, maxIdleActors)
 	m.live = &liveState{
 		version:  1,
+		sets:     newSetAgenda(),
 		locks:    newLockIndex(),
 		sessions: newSessionIndex(),
 		usage:    make(map[string]Usage),
@@ -44,6 +49,26 @@ func NewLive() *Machine {
 // Epoch returns the wall-clock time at instant 0 of a live machine, or nil if it is unknown. It is
 // for display only (E2). The time never changes: a later tick replaces the pointer.
 func (m *Machine) Epoch() *time.Time { return m.live.epoch }
+
+// OldestWait returns when the longest current wait of a session began, or [lease.Never]. It takes
+// amortized logarithmic time.
+func (m *Machine) OldestWait() lease.Instant { return m.live.waitStarts.next() }
+
+// trackWait starts or ends a wait if e does.
+func (s *liveState) trackWait(e *lease.Event) {
+	switch {
+	case e.Type == lease.EventQueued:
+		s.waitStarts.set(e.Client.Index, e.Since)
+	case e.Type == lease.EventWithdrawn, e.FromQueue:
+		s.waitStarts.set(e.Client.Index, lease.Never)
+	}
+}
+
+// nextNumber returns a new arrival number (N15).
+func (m *Machine) nextNumber() uint64 {
+	m.live.lastNumber++
+	return m.live.lastNumber
+}
 
 // Apply advances the clock of a live machine to the command's time and executes the command (E, N).
 // It returns the response to a request, and nil for other commands and for a query, which package
@@ -59,7 +84,9 @@ func (m *Machine) Apply(cmd *pb.Command) *pb.Response {
 
 	switch kind := cmd.GetKind().(type) {
 	case *pb.Command_Request:
-		return m.applyRequest(kind.Request, cmd.NewSessionId)
+		resp := m.applyRequest(kind.Request, cmd.NewSessionId)
+		m.giveTurns()
+		return resp
 	case *pb.Command_Tick_:
 		if wall := kind.Tick.GetWallTime(); wall.IsValid() {
 			epoch := wall.AsTime().Add(-time.Duration(m.now))

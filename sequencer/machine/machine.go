@@ -27,7 +27,6 @@ type Machine struct {
 
 	lockDeadlines    deadlines
 	sessionDeadlines deadlines
-	waits            waits // empty in a plain machine
 
 	host             Host
 	idleLockActors   pool
@@ -97,7 +96,6 @@ func newMachine(now lease.Instant, maxIdle int) *Machine {
 	host := new(inlineHost)
 	return &Machine{
 		now:              now,
-		waits:            newWaits(),
 		host:             host,
 		graph:            graphRecord{actor: host.SpawnGraph()},
 		idleLockActors:   pool{limit: maxIdle},
@@ -210,8 +208,11 @@ func (m *Machine) lockChanged(l *lockRecord, events []lease.Event) {
 // emit delivers an event to its client and the observer.
 func (m *Machine) emit(e *lease.Event) {
 	if m.live != nil {
-		m.waits.track(e)
+		m.live.trackWait(e)
 		m.describeExpiry(e)
+		if e.Type == lease.EventGranted {
+			e.Partial = len(m.clients.at(e.Client.Index).Session.Last.Missing()) > 1
+		}
 	}
 	if concernsClient(e.Type) {
 		m.notifyClient(e)
@@ -221,7 +222,7 @@ func (m *Machine) emit(e *lease.Event) {
 			e.Detail = &lease.EventDetail{User: m.live.user}
 		}
 		m.live.revision++
-		m.live.chargeEvent(e)
+		m.live.chargeMinHold(e)
 	}
 	if m.observer.Event != nil {
 		m.observer.Event(e)
@@ -327,11 +328,14 @@ func (m *Machine) end(sessions []*clientRecord, cause lease.Cause, due []*lockRe
 		m.removeSession(c, cause)
 	}
 
+	// Sets go first, because one may be older than the first waiter of another lock that is now free.
+	m.giveTurns()
 	changed = slices.DeleteFunc(changed, func(l *lockRecord) bool { return l.Waiters == 0 })
 	m.sortLocks(changed)
 	for _, l := range slices.Compact(changed) {
 		m.advanceQueue(l)
 	}
+	m.giveTurns()
 }
 
 // sortLocks sorts locks by name, unless the order of their events cannot be observed.

@@ -24,6 +24,7 @@ type outbox struct {
 	release lockactor.Release
 	expire  lockactor.Expire
 	advance lockactor.Advance
+	isFree  lockactor.IsFree
 
 	notify    clientactor.Notify
 	checkBusy clientactor.CheckBusy
@@ -90,6 +91,9 @@ func (m *Machine) sendToLock(l *lockRecord, command any) (*lockactor.Response, e
 	m.waiters += response.Summary.Waiters - l.Waiters
 	l.Summary = response.Summary
 	m.lockDeadlines.set(l.index, l.Deadline)
+	if l.Turn != nil {
+		m.live.sets.turns.ReplaceOrInsert(turn{l.TurnNumber, l})
+	}
 	if !l.InUse() {
 		m.unloadLock(l)
 	}
@@ -108,9 +112,28 @@ func (m *Machine) unloadLock(l *lockRecord) {
 	l.actor = nil
 }
 
-func (m *Machine) acquireLock(l *lockRecord, c *clientRecord, o lease.Options) *lockactor.Response {
-	m.outbox.acquire = lockactor.Acquire{Now: m.now, Client: c.info, Options: o}
+// acquireLock sends cmd to a lock, at the current instant.
+func (m *Machine) acquireLock(l *lockRecord, cmd lockactor.Acquire) *lockactor.Response {
+	cmd.Now = m.now
+	m.outbox.acquire = cmd
 	return m.commandLock(l, &m.outbox.acquire)
+}
+
+func (m *Machine) grantTurn(l *lockRecord) { m.commandLock(l, &lockactor.GrantTurn{Now: m.now}) }
+
+// startLease makes the TTL and the minimum hold of a set's lease count from now (N15).
+func (m *Machine) startLease(c *clientRecord, claim lease.Claim) {
+	m.changeEntry(claim.Lock, &lockactor.Start{Now: m.now, Client: c.info, TTL: claim.TTL, MinHold: claim.MinHold})
+}
+
+// isFree reports whether a request with the given arrival number could be granted a claim now.
+func (m *Machine) isFree(claim *lease.Claim, number uint64) bool {
+	l := m.locks.get(claim.Lock)
+	if l == nil || l.actor == nil {
+		return true
+	}
+	m.outbox.isFree = lockactor.IsFree{Options: claim.Options, Number: number}
+	return ask[bool](l, l.actor, &m.outbox.isFree)
 }
 
 // renewLease sends cmd to the named lock, at the current instant.
@@ -216,6 +239,9 @@ func (m *Machine) sendToClient(c *clientRecord, command any) (clientactor.Verdic
 		return 0, err
 	}
 	response := result.(*clientactor.Response)
+	if m.live != nil {
+		m.live.charge(c.info.User, Usage{Leases: quotaLeases(&response.Summary) - quotaLeases(&c.Summary)})
+	}
 	c.Summary = response.Summary
 	if c.Session != nil {
 		m.sessionDeadlines.set(c.info.Index, c.Session.Deadline)
@@ -229,7 +255,23 @@ func (m *Machine) sendToClient(c *clientRecord, command any) (clientactor.Verdic
 
 func (m *Machine) notifyClient(e *lease.Event) {
 	m.outbox.notify.Event = *e
-	m.commandClient(m.clients.at(e.Client.Index), &m.outbox.notify)
+	c := m.clients.at(e.Client.Index)
+	if m.commandClient(c, &m.outbox.notify) != clientactor.Abandoned {
+		return
+	}
+	cause := lease.CauseCanceled
+	if e.Cause == lease.CauseRevoked {
+		cause = lease.CauseRevoked
+	}
+	m.live.sets.abandoned = append(m.live.sets.abandoned, abandonedSet{c, cause})
+}
+
+// refuse records that l has neither granted nor queued the last acquire of c.
+func (m *Machine) refuse(c *clientRecord, l *lockRecord) {
+	if m.commandClient(c, &clientactor.Refuse{Lock: l.name}) == clientactor.Abandoned {
+		m.live.sets.abandoned = append(m.live.sets.abandoned, abandonedSet{session: c})
+	}
+	m.reportRefusal(l)
 }
 
 // isBusy reports whether a plain client may not acquire a lock (C1).
@@ -293,7 +335,11 @@ func (m *Machine) explainVictim(requester, victim *lease.ClientInfo) *lease.Dead
 }
 
 func (m *Machine) hasDeadlock() bool {
-	return ask[bool](&m.graph, m.graph.actor, &deadlock.HasDeadlock{Rule: m.deadlockRule()})
+	return ask[bool](&m.graph, m.graph.actor, &deadlock.HasDeadlock{})
+}
+
+func (m *Machine) placeCausesDeadlock(c *clientRecord) bool {
+	return ask[bool](&m.graph, m.graph.actor, &deadlock.PlaceCausesDeadlock{Waiter: c.info})
 }
 
 // findCircular returns the circular holders of the named locks, and of those that they lead to.

@@ -64,7 +64,7 @@ func (m *Machine) doAcquire(op *lease.Operation) lease.Result {
 	}
 
 	l := m.ensureLock(op.Lock)
-	response := m.acquireLock(l, c, lease.Options{Mode: op.Mode, TTL: op.TTL})
+	response := m.acquireLock(l, lockactor.Acquire{Client: c.info, Options: lease.Options{Mode: op.Mode, TTL: op.TTL}})
 	if e := &response.Events[0]; e.Type == lease.EventGranted {
 		return lease.Result{Outcome: lease.Granted, Token: e.Token, ExpiresAt: e.Deadline}
 	}

@@ -118,17 +118,12 @@ func (r Reader) Sessions(start *lease.ClientInfo, byUser bool) iter.Seq[*lease.C
 // OldestWaits returns the locks of the n longest waits, longest first, and the time at which the
 // first began or [lease.Never].
 func (r Reader) OldestWaits(n int) (locks []string, since lease.Instant) {
-	for _, index := range r.m.waits.starts.earliest(n) {
+	for _, index := range r.m.live.waitStarts.earliest(n) {
 		locks = append(locks, r.m.clients.at(index).Waiting)
 	}
 	return locks, r.m.OldestWait()
 }
 
-// WaitStart returns when the job of a queued session began to wait (N15).
-func (r Reader) WaitStart(client *lease.ClientInfo) lease.Instant { return r.m.waits.start(client) }
-
-// EarliestWaitStart returns the earliest WaitStart in the queue with the given head, in logarithmic
-// time.
-func (r Reader) EarliestWaitStart(head *lease.Entry) lease.Instant {
-	return r.m.waits.earliestStart(head)
-}
+// IsFree reports whether a request with the given arrival number could be granted a claim now
+// (N15). It sends a message if the lock is in use.
+func (r Reader) IsFree(claim *lease.Claim, number uint64) bool { return r.m.isFree(claim, number) }

@@ -1,6 +1,9 @@
 package machine
 
 import (
+	"slices"
+	"strings"
+
 	"github.com/leasekeeper/lkactor/clientactor"
 	"github.com/leasekeeper/lkactor/lockactor"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
@@ -25,12 +28,17 @@ func (m *Machine) AcquireStatus(req *pb.AcquireRequest, at lease.Instant) *pb.Re
 
 	v := m.viewAt(at)
 	last := c.Session.Last
-	resp := &pb.AcquireResponse{Status: pb.AcquireStatus(last.Status)}
+	resp := &pb.AcquireResponse{Status: pb.AcquireStatus(last.Status), Lock: last.Lock}
 	switch {
 	case req.Seq != last.Seq:
-		resp.Status = pb.AcquireStatus_ACQUIRE_STATUS_CANCELED // a higher seq has arrived (A2)
+		resp = &pb.AcquireResponse{Status: pb.AcquireStatus_ACQUIRE_STATUS_CANCELED} // a higher seq has arrived (A2)
 	case last.Status == clientactor.Granted:
-		return granted(v, m.leaseOf(c, last.Lock))
+		leases := make([]*pb.Lease, len(last.Claims))
+		for i, claim := range last.Claims {
+			leases[i] = v.Lease(m.leaseOf(c, claim.Lock))
+		}
+		slices.SortFunc(leases, func(a, b *pb.Lease) int { return strings.Compare(a.Lock, b.Lock) })
+		return granted(req, leases...)
 	case last.Status == clientactor.Replaced:
 		d := m.describeLock(m.peekLock(last.Lock), lockactor.Describe{})
 		resp.RecordedLatest = record.ParseVersion(m.storedValue(last.Lock, record.LatestKey))
@@ -53,8 +61,15 @@ func (m *Machine) AcquireStatus(req *pb.AcquireRequest, at lease.Instant) *pb.Re
 	return &pb.Response{Result: &pb.Response_Acquire{Acquire: resp}}
 }
 
-// granted returns the response to an acquire that holds l.
-func granted(v wire.View, l *lease.Entry) *pb.Response {
-	resp := &pb.AcquireResponse{Status: pb.AcquireStatus_ACQUIRE_STATUS_GRANTED, Lease: v.Lease(l)}
+// granted returns the response to an acquire that holds leases. A request that lists its locks gets
+// a list even if that has one element, so that its client needs no special case.
+func granted(req *pb.AcquireRequest, leases ...*pb.Lease) *pb.Response {
+	resp := &pb.AcquireResponse{Status: pb.AcquireStatus_ACQUIRE_STATUS_GRANTED}
+	if len(leases) == 1 {
+		resp.Lease = leases[0]
+	}
+	if req.Lock == "" {
+		resp.Leases = leases
+	}
 	return &pb.Response{Result: &pb.Response_Acquire{Acquire: resp}}
 }

@@ -20,7 +20,11 @@ import (
 // does not read past the last one. It returns an error if the snapshot is truncated, inconsistent
 // or from a newer cluster version.
 func Restore(next func() (*pb.SnapshotRecord, error)) (*Machine, error) {
-	r := restorer{Machine: NewLive(), sessions: make(map[*clientRecord]*clientactor.Load)}
+	r := restorer{
+		Machine:  NewLive(),
+		sessions: make(map[*clientRecord]*clientactor.Load),
+		numbers:  make(map[uint64]*lease.ClientInfo),
+	}
 	if err := r.restore(next); err != nil {
 		if err == io.EOF {
 			err = io.ErrUnexpectedEOF
@@ -36,6 +40,7 @@ type restorer struct {
 	// A snapshot stores leases and requests with their locks. The state of a session is therefore
 	// complete only after the last lock, and is collected here until then.
 	sessions map[*clientRecord]*clientactor.Load
+	numbers  map[uint64]*lease.ClientInfo // the arrival numbers of the waiting sessions
 }
 
 func (r *restorer) restore(next func() (*pb.SnapshotRecord, error)) error {
@@ -93,7 +98,7 @@ func (r *restorer) restoreEngine(s *pb.EngineState) error {
 	if err := checkVersion(s.ClusterVersion); err != nil {
 		return err
 	}
-	for _, n := range []int64{s.Time, s.LastAge, s.TokenFloor, s.ConfiguredTokenFloor, int64(s.Revision)} {
+	for _, n := range []int64{s.Time, s.LastAge, s.TokenFloor, s.ConfiguredTokenFloor, int64(s.Revision), int64(s.LastNumber)} {
 		if n < 0 || n > lease.MaxMagnitude {
 			return errors.New("the clock or a counter is out of range")
 		}
@@ -104,6 +109,7 @@ func (r *restorer) restoreEngine(s *pb.EngineState) error {
 	r.floor = lease.Token(s.TokenFloor)
 	r.live.configuredFloor = lease.Token(s.ConfiguredTokenFloor)
 	r.live.version = s.ClusterVersion
+	r.live.lastNumber = s.LastNumber
 	r.live.applied = s.Applied
 	r.live.revision = s.Revision
 	if s.Epoch.IsValid() {
@@ -122,12 +128,48 @@ func (r *restorer) restoreSession(s *pb.SessionState) error {
 		return errors.New("the TTL or deadline is out of range")
 	}
 
+	last, err := r.restoreAcquire(s)
+	if err != nil {
+		return err
+	}
+	session := &clientactor.SessionState{
+		TTL:      lease.Duration(s.Ttl),
+		Deadline: lease.Instant(s.Deadline),
+		Last:     last,
+	}
+	c := r.addSession(info)
+	r.sessions[c] = &clientactor.Load{Session: session}
+	return nil
+}
+
+// restoreAcquire converts and validates the last acquire of a session. The session's actor checks
+// later that it agrees with the locks.
+func (r *restorer) restoreAcquire(s *pb.SessionState) (clientactor.LastAcquire, error) {
 	last := clientactor.LastAcquire{
-		Seq:     s.LastSeq,
-		Lock:    s.LastLock,
-		Options: optionsFromProto(s.LastOptions),
-		Status:  clientactor.Status(s.LastStatus),
-		Token:   lease.Token(s.LastToken),
+		Seq:    s.LastSeq,
+		Status: clientactor.Status(s.LastStatus),
+		Lock:   s.LastLock,
+		Number: s.LastNumber,
+		Since:  lease.Instant(s.LastSince),
+		Keeps:  s.LastKeeps,
+		Moves:  int(s.LastMoves),
+	}
+	hasArrived := last.Number <= r.live.lastNumber && last.Since >= 0 && last.Since <= r.now
+	if !hasArrived || len(s.LastClaims) > request.MaxClaims {
+		return last, errors.New("the arrival or size of the last acquire is out of range")
+	}
+	// A waiting set has yet to send its claims to their locks, which must not reject them.
+	named := make(map[string]bool)
+	for _, c := range s.LastClaims {
+		claim := lease.Claim{Lock: c.Lock, Options: optionsFromProto(c.Options)}
+		if claim.Lock == "" || named[claim.Lock] || !validOptions(&claim.Options) {
+			return last, fmt.Errorf("the last acquire repeats lock %q, or has invalid options for it", c.Lock)
+		}
+		named[claim.Lock] = true
+		last.Claims = append(last.Claims, claim)
+	}
+	for _, token := range s.LastTokens {
+		last.Tokens = append(last.Tokens, lease.Token(token))
 	}
 	for _, e := range s.LastCycle {
 		last.Cycle = append(last.Cycle, lease.Wait{
@@ -138,14 +180,7 @@ func (r *restorer) restoreSession(s *pb.SessionState) error {
 			StuckHolders: e.StuckHolders,
 		})
 	}
-	session := &clientactor.SessionState{
-		TTL:      lease.Duration(s.Ttl),
-		Deadline: lease.Instant(s.Deadline),
-		Last:     last,
-	}
-	c := r.addSession(info)
-	r.sessions[c] = &clientactor.Load{Session: session}
-	return nil
+	return last, nil
 }
 
 func (r *restorer) restoreLock(s *pb.LockState) error {
@@ -161,13 +196,12 @@ func (r *restorer) restoreLock(s *pb.LockState) error {
 		LastToken: lease.Token(s.LastToken),
 		Store:     cell.New(lease.Token(s.AcceptedToken), s.Values),
 	}
-	for _, claim := range s.Claims {
-		e, err := r.restoreEntry(s.Name, claim)
+	for _, entry := range s.Entries {
+		e, err := r.restoreEntry(s.Name, entry)
 		if err != nil {
-			return fmt.Errorf("session %q: %w", claim.SessionId, err)
+			return fmt.Errorf("session %q: %w", entry.SessionId, err)
 		}
 		state.Entries = append(state.Entries, e)
-		r.live.charge(e.Client.User, Usage{Leases: 1})
 	}
 	if h := s.MinHold; h != nil {
 		state.MinHold = &lease.Entry{
@@ -190,7 +224,7 @@ func (r *restorer) restoreLock(s *pb.LockState) error {
 }
 
 // restoreEntry converts and validates a lease or queued request, and adds it to its session.
-func (r *restorer) restoreEntry(lock string, s *pb.LockState_Claim) (lease.Entry, error) {
+func (r *restorer) restoreEntry(lock string, s *pb.LockState_Entry) (lease.Entry, error) {
 	c := r.clients.get(s.SessionId)
 	if c == nil {
 		return lease.Entry{}, errors.New("not found")
@@ -204,8 +238,10 @@ func (r *restorer) restoreEntry(lock string, s *pb.LockState_Claim) (lease.Entry
 		Deadline: lease.Instant(s.Deadline),
 		Slot:     s.Slot,
 		Revoked:  s.Revoked,
+		SetSize:  uint16(s.SetSize),
+		Number:   s.Number,
 	}
-	if !r.inRange(&e) || s.Waited < 0 || s.Waited > int64(request.MaxWaited) {
+	if !r.inRange(&e) {
 		return e, errors.New("an option or time is out of range")
 	}
 
@@ -215,29 +251,48 @@ func (r *restorer) restoreEntry(lock string, s *pb.LockState_Claim) (lease.Entry
 		session.Leases = append(session.Leases, e)
 	case session.Waiting == "":
 		session.Waiting = lock
-		r.waits.starts.set(c.info.Index, e.Since)
-		r.waits.backdate(c.info, lock, e.Since.Add(-lease.Duration(s.Waited)))
+		r.live.waitStarts.set(c.info.Index, e.Since)
+		if err := r.checkRequest(&e, &session.Session.Last); err != nil {
+			return e, err
+		}
 	default:
 		return e, errors.New("it is queued more than once")
 	}
 	return e, nil
 }
 
+// checkRequest checks a queued request against the acquire that it belongs to, and that no other
+// acquire has its number.
+func (r *restorer) checkRequest(e *lease.Entry, last *clientactor.LastAcquire) error {
+	if int(max(e.SetSize, 1)) != len(last.Claims) || e.SetSize == 1 {
+		return errors.New("the size of its set is wrong")
+	}
+	for _, number := range []uint64{e.Number, last.Number} {
+		owner := r.numbers[number]
+		if number == 0 || number > r.live.lastNumber || owner != nil && owner != e.Client {
+			return fmt.Errorf("arrival number %d is out of range or not unique", number)
+		}
+		r.numbers[number] = e.Client
+	}
+	return nil
+}
+
 // inRange reports whether a valid acquire could have led to the options and times of e.
 func (r *restorer) inRange(e *lease.Entry) bool {
-	validDuration := func(d lease.Duration) bool {
-		return d >= 0 && d <= lease.Duration(request.MaxTTL)
+	if e.Since < 0 || e.Since > r.now {
+		return false
 	}
-	switch {
-	case !validDuration(e.TTL) || !validDuration(e.MinHold):
-		return false
-	case e.MinHold != 0 && e.Mode == lease.Shared:
-		return false
-	case e.Since < 0 || e.Since > r.now:
-		return false
+	options := e.Options
+	if options.MinHold > 0 {
+		// That of a set's lease also covers the wait for its other locks, so check what is left of it.
+		options.MinHold = max(1, options.MinHold-r.now.Sub(e.Since))
 	}
 	// A TTL counts from the grant, so a queued request has no deadline yet (N4).
-	return e.Granted() || e.Deadline == lease.Never
+	return validOptions(&options) && (e.Granted() || e.Deadline == lease.Never)
+}
+
+func validOptions(o *lease.Options) bool {
+	return lockactor.CheckOptions(o) == nil && max(o.TTL, o.MinHold) <= lease.Duration(request.MaxTTL)
 }
 
 // checkRestored checks the invariants that span several records.

@@ -27,33 +27,36 @@ func TestRestoreRejectsInconsistentSnapshots(t *testing.T) {
 		"the ID is empty or not unique":   func() { a.Info.Id = b.Info.Id },
 		"age 2 is out of range":           func() { a.Info.Age = 2 },
 		"the TTL or deadline":             func() { a.Ttl = 0 },
-		"no record of its last acquire":   func() { a.LastLock = "M" },
+		"no record of its last acquire":   func() { a.LastClaims[0].Lock = "M" },
 		"contradicts the session":         func() { b.LastLock = "M" },
 		"the name is empty or not unique": func() { l.Name = "M" },
 		"never issued":                    func() { l.LastToken = 0 },
 		"accepted token 2":                func() { l.AcceptedToken = 2 },
-		`"x": not found`:                  func() { l.Claims[0].SessionId = "x" },
-		"an option or time":               func() { l.Claims[1].Options.Ttl = -1 },
-		"time is out of range":            func() { l.Claims[0].Since = -1 },
-		"should have been granted":        func() { l.Claims = l.Claims[1:] },
+		`"x": not found`:                  func() { l.Entries[0].SessionId = "x" },
+		"an option or time":               func() { l.Entries[1].Options.Ttl = -1 },
+		"time is out of range":            func() { l.Entries[0].Since = -1 },
+		"should have been granted":        func() { l.Entries = l.Entries[1:] },
 		"do not match": func() {
 			engine.SessionCount++
 			engine.LockCount--
 		},
 		"conflicts with another": func() {
 			l.LastToken = 2
-			l.Claims[1].Token = 2
+			l.Entries[1].Token = 2
 		},
 		"queued more than once": func() {
-			m.Claims[0].SessionId = a.Info.Id
-			m.Claims = append(m.Claims, l.Claims[1])
+			m.Entries[0].SessionId = a.Info.Id
+			m.Entries = append(m.Entries, l.Entries[1])
 		},
 		"has a deadlock": func() {
-			request := proto.CloneOf(l.Claims[1])
+			request := proto.CloneOf(l.Entries[1])
 			request.SessionId = a.Info.Id
+			request.Number = a.LastNumber
 			a.LastLock = "M"
+			a.LastClaims[0].Lock = "M"
+			a.LastTokens = nil
 			a.LastStatus = b.LastStatus
-			m.Claims = append(m.Claims, request)
+			m.Entries = append(m.Entries, request)
 		},
 	}
 	for want, corrupt := range corruptions {
@@ -83,9 +86,5 @@ func TestN11_RestoreAcceptsAHarmlessCycle(t *testing.T) {
 	restored, err := machinetest.Restore(records)
 	if err != nil || restored.Stats().Waiters != 2 {
 		t.Fatalf("the two waiters on the cycle were not restored: %v", err)
-	}
-	records[0].GetEngine().ClusterVersion = 1
-	if _, err := machinetest.Restore(records); err == nil {
-		t.Error("a snapshot of cluster version 1 has a cycle, but was accepted")
 	}
 }

@@ -112,45 +112,59 @@ func (m *Machine) acquire(req *pb.AcquireRequest) *pb.Response {
 	if err != nil {
 		return err.Response()
 	}
-	options := lease.Options{
-		Mode:     modeFromProto(req.Mode),
-		NoWait:   req.NoWait,
-		MaxQueue: req.MaxQueue,
-		Limit:    req.Limit,
-		TTL:      lease.Duration(req.Ttl.AsDuration()),
-		MinHold:  lease.Duration(req.MinHold.AsDuration()),
-		Latest:   req.Latest,
-		Once:     req.Once,
-	}
-
-	verdict := m.commandClient(c, &clientactor.Acquire{Now: m.now, Seq: req.Seq, Lock: req.Lock, Options: options})
-	switch verdict {
-	case clientactor.Stale:
-		return staleRequest(c, req.Seq).Response()
-	case clientactor.Mismatch:
-		err := request.Invalid("seq", "%d was already used with different arguments; use a higher seq", req.Seq)
-		return err.Response()
-	case clientactor.Busy:
+	cmd := &clientactor.Acquire{Now: m.now, Seq: req.Seq, Claims: claimsFromProto(req)}
+	if req.Seq > c.Session.Last.Seq {
+		if len(cmd.Claims) == 0 {
+			return request.Invalid("lock", "or locks must be set; only a retry may omit both").Response()
+		}
 		// A new seq withdraws the previous request even if the new one gets nothing (N5).
 		m.withdraw(c, lease.CauseCanceled)
-	case clientactor.Accepted:
-		m.withdraw(c, lease.CauseCanceled)
-		l := m.ensureLock(req.Lock)
-		response := m.acquireLock(l, c, options)
+		m.giveTurns()
+		cmd.Number = m.nextNumber()
+	}
+
+	verdict := m.commandClient(c, cmd)
+	switch {
+	case verdict == clientactor.Stale:
+		return staleRequest(c, req.Seq).Response()
+	case verdict == clientactor.Mismatch:
+		err := request.Invalid("seq", "%d was already used with different arguments; use a higher seq", req.Seq)
+		return err.Response()
+	case verdict == clientactor.Accepted && len(cmd.Claims) > 1:
+		m.advanceSet(c)
+	case verdict == clientactor.Accepted:
+		l := m.ensureLock(cmd.Claims[0].Lock)
+		response := m.acquireLock(l, lockactor.Acquire{Client: c.info, Options: cmd.Claims[0].Options, Number: cmd.Number})
 		if c.Session.Last.Status == clientactor.Granted {
 			// The event has the lease, so the most common response needs no further message.
-			return granted(m.viewAt(m.now), &response.Events[0].Entry)
+			return granted(req, m.viewAt(m.now).Lease(&response.Events[0].Entry))
 		}
-		if !response.OK && !req.WillWait {
-			m.reportRefusal(l)
-		}
-		if c.Waiting != "" {
-			waited := lease.Duration(min(req.Waited.AsDuration(), request.MaxWaited))
-			m.waits.backdate(c.info, l.name, m.now.Add(-waited))
+		if !response.OK {
+			m.refuse(c, l)
 		}
 		m.breakCycles(c)
 	}
+	m.giveTurns()
 	return m.AcquireStatus(req, m.now)
+}
+
+// claimsFromProto returns the locks of req with their options. There are none if req is a retry
+// that omits them.
+func claimsFromProto(req *pb.AcquireRequest) []lease.Claim {
+	claims := make([]lease.Claim, 0, request.NumClaims(req))
+	for claim := range request.Claims(req) {
+		claims = append(claims, lease.Claim{Lock: claim.GetLock(), Options: lease.Options{
+			Mode:     modeFromProto(claim.GetMode()),
+			NoWait:   claim.GetNoWait(),
+			MaxQueue: claim.GetMaxQueue(),
+			Limit:    claim.GetLimit(),
+			TTL:      lease.Duration(claim.GetTtl().AsDuration()),
+			MinHold:  lease.Duration(claim.GetMinHold().AsDuration()),
+			Latest:   claim.GetLatest(),
+			Once:     claim.GetOnce(),
+		}})
+	}
+	return claims
 }
 
 func (m *Machine) reportRefusal(l *lockRecord) {
@@ -169,21 +183,13 @@ func (m *Machine) cancelAcquire(req *pb.CancelAcquireRequest) *pb.Response {
 	if err != nil {
 		return err.Response()
 	}
-	verdict := m.commandClient(c, &clientactor.Cancel{Seq: req.Seq})
-	if verdict == clientactor.Stale {
+	if req.Seq >= c.Session.Last.Seq {
+		m.withdraw(c, lease.CauseCanceled)
+	}
+	if m.commandClient(c, &clientactor.Cancel{Seq: req.Seq}) == clientactor.Stale {
 		return staleRequest(c, req.Seq).Response()
 	}
-
-	m.withdraw(c, lease.CauseCanceled)
-	// Release even if the lease has ended, because it may have left a minimum hold (N10).
-	if last := c.Session.Last; last.Token != 0 {
-		m.releaseLock(last.Lock, lockactor.Release{
-			Client:      c.info,
-			Token:       last.Token,
-			Cause:       lease.CauseCanceled,
-			SkipMinHold: true,
-		})
-	}
+	m.releaseGranted(c)
 	resp := &pb.CancelAcquireResponse{Status: pb.AcquireStatus(c.Session.Last.Status)}
 	return &pb.Response{Result: &pb.Response_CancelAcquire{CancelAcquire: resp}}
 }
@@ -217,8 +223,6 @@ func (m *Machine) release(req *pb.ReleaseRequest) *pb.Response {
 	cause := lease.CauseReleased
 	if req.Expired {
 		cause = lease.CauseExpired
-	} else if req.Yielded {
-		cause = lease.CauseYielded
 	}
 	response := m.releaseLock(req.Lock, lockactor.Release{
 		Client:      c.info,
@@ -226,7 +230,7 @@ func (m *Machine) release(req *pb.ReleaseRequest) *pb.Response {
 		Cause:       cause,
 		SkipMinHold: req.SkipMinHold,
 	})
-	resp := &pb.ReleaseResponse{Released: response.OK, Revoked: response.OK && response.Events[0].Revoked}
+	resp := &pb.ReleaseResponse{Released: response.OK}
 	return &pb.Response{Result: &pb.Response_Release{Release: resp}}
 }
 
@@ -242,7 +246,10 @@ func (m *Machine) revoke(req *pb.RevokeRequest) *pb.Response {
 	if held := m.findHolder(l, token); held != nil {
 		c := m.clients.at(held.Client.Index)
 		m.revokeLease(c, l.name, lease.CauseRevoked)
-		resp.Lease = m.viewAt(m.now).Lease(m.leaseOf(c, l.name))
+		m.releaseAbandoned() // the lease of a set that is still waiting ends at once (N15)
+		if revoked := m.leaseOf(c, l.name); revoked != nil {
+			resp.Lease = m.viewAt(m.now).Lease(revoked)
+		}
 	}
 	return &pb.Response{Result: &pb.Response_Revoke{Revoke: resp}}
 }

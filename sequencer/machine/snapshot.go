@@ -49,6 +49,7 @@ func (m *Machine) Snapshot() Snapshot {
 		Applied:              m.live.applied,
 		Revision:             m.live.revision,
 		LastAge:              int64(m.lastAge),
+		LastNumber:           m.live.lastNumber,
 		TokenFloor:           int64(m.floor),
 		ConfiguredTokenFloor: int64(m.live.configuredFloor),
 		SessionCount:         uint64(m.clients.len()),
@@ -148,18 +149,26 @@ func (s *snapshot) copySession(index int) {
 	session := c.Session
 	last := &session.Last
 	state := &pb.SessionState{
-		Info:        wire.Session(c.info),
-		Ttl:         int64(session.TTL),
-		Deadline:    int64(session.Deadline),
-		LastSeq:     last.Seq,
-		LastStatus:  pb.AcquireStatus(last.Status),
-		LastLock:    last.Lock,
-		LastOptions: optionsToProto(last.Options),
-		LastToken:   int64(last.Token),
-		LastCycle:   wire.Cycle(last.Cycle),
+		Info:       wire.Session(c.info),
+		Ttl:        int64(session.TTL),
+		Deadline:   int64(session.Deadline),
+		LastSeq:    last.Seq,
+		LastStatus: pb.AcquireStatus(last.Status),
+		LastLock:   last.Lock,
+		LastCycle:  wire.Cycle(last.Cycle),
+		LastNumber: last.Number,
+		LastSince:  int64(last.Since),
+		LastKeeps:  last.Keeps,
+		LastMoves:  uint32(last.Moves),
+	}
+	for _, claim := range last.Claims {
+		state.LastClaims = append(state.LastClaims, &pb.SessionState_Claim{Lock: claim.Lock, Options: optionsToProto(claim.Options)})
+	}
+	for _, token := range last.Tokens {
+		state.LastTokens = append(state.LastTokens, int64(token))
 	}
 	s.copied = append(s.copied, &pb.SnapshotRecord{Kind: &pb.SnapshotRecord_Session{Session: state}})
-	s.size++
+	s.size += max(1, len(last.Claims))
 }
 
 func (s *snapshot) copyLock(index int) {
@@ -177,7 +186,7 @@ func (s *snapshot) copyLock(index int) {
 		StoredBy:      l.storedBy,
 	}
 	for _, e := range lock.Entries {
-		claim := &pb.LockState_Claim{
+		entry := &pb.LockState_Entry{
 			SessionId: e.Client.ID,
 			Options:   optionsToProto(e.Options),
 			Token:     int64(e.Token),
@@ -187,9 +196,10 @@ func (s *snapshot) copyLock(index int) {
 			Slot:      e.Slot,
 		}
 		if !e.Granted() {
-			claim.Waited = int64(e.Since.Sub(s.m.waits.start(e.Client)))
+			entry.Number = e.Number
+			entry.SetSize = uint32(e.SetSize)
 		}
-		state.Claims = append(state.Claims, claim)
+		state.Entries = append(state.Entries, entry)
 	}
 	if h := lock.MinHold; h != nil {
 		state.MinHold = &pb.LockState_MinHold{
@@ -199,7 +209,7 @@ func (s *snapshot) copyLock(index int) {
 		}
 	}
 	s.copied = append(s.copied, &pb.SnapshotRecord{Kind: &pb.SnapshotRecord_Lock{Lock: state}})
-	s.size += 1 + len(state.Claims) + len(state.Values)
+	s.size += 1 + len(state.Entries) + len(state.Values)
 }
 
 func optionsToProto(o lease.Options) *pb.AcquireOptions {

@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"github.com/leasekeeper/lkactor/clientactor"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/lockactor/record"
 )
@@ -14,7 +15,7 @@ const valueOverhead = 256
 // Usage is the part of the state that counts against one user's quota.
 type Usage struct {
 	Sessions    int
-	Leases      int // including queued requests and minimum holds
+	Leases      int // including minimum holds, and every lock that a queued request lacks
 	StoredBytes int
 }
 
@@ -32,12 +33,14 @@ func (m *Machine) Usage(user string) Usage { return m.live.usage[user] }
 
 // A SessionSummary describes an open session.
 type SessionSummary struct {
-	User     string
-	TTL      lease.Duration
-	Deadline lease.Instant
-	LastSeq  uint64 // of its last acquire (N5)
-	Leases   int
-	Waiting  bool
+	User       string
+	TTL        lease.Duration
+	Deadline   lease.Instant
+	LastSeq    uint64 // of its last acquire (N5)
+	LastLock   string // the lock that the status of that acquire is about
+	LastClaims int    // the number of locks in that acquire
+	Leases     int
+	Awaited    int // the leases that its queued request lacks, or 0 if it has none
 }
 
 // Session returns the summary of a session in a live machine, and reports whether the session is
@@ -48,12 +51,14 @@ func (m *Machine) Session(id string) (SessionSummary, bool) {
 		return SessionSummary{}, false
 	}
 	return SessionSummary{
-		User:     c.info.User,
-		TTL:      c.Session.TTL,
-		Deadline: c.Session.Deadline,
-		LastSeq:  c.Session.Last.Seq,
-		Leases:   c.Leases,
-		Waiting:  c.Waiting != "",
+		User:       c.info.User,
+		TTL:        c.Session.TTL,
+		Deadline:   c.Session.Deadline,
+		LastSeq:    c.Session.Last.Seq,
+		LastLock:   c.Session.Last.Lock,
+		LastClaims: len(c.Session.Last.Claims),
+		Leases:     c.Leases,
+		Awaited:    c.Awaited(),
 	}, true
 }
 
@@ -116,6 +121,9 @@ func storedSize(lock string, values, bytes int) int { return bytes + values*(len
 
 // charge adds delta to a user's usage.
 func (s *liveState) charge(user string, delta Usage) {
+	if delta == (Usage{}) {
+		return
+	}
 	if u := s.usage[user].Plus(delta); u != (Usage{}) {
 		s.usage[user] = u
 	} else {
@@ -123,15 +131,16 @@ func (s *liveState) charge(user string, delta Usage) {
 	}
 }
 
-// chargeEvent updates Usage.Leases, which also counts queued requests and minimum holds.
-func (s *liveState) chargeEvent(e *lease.Event) {
+// quotaLeases returns what a session adds to Usage.Leases. A waiting set counts as all its locks,
+// because no quota is checked when it is granted (N15).
+func quotaLeases(s *clientactor.Summary) int { return s.Leases + s.Awaited() }
+
+// chargeMinHold updates Usage.Leases if e starts or ends a minimum hold.
+func (s *liveState) chargeMinHold(e *lease.Event) {
 	switch e.Type {
-	case lease.EventQueued, lease.EventGranted, lease.EventMinHoldStarted:
-		// A request that is granted from the queue was already counted when it was queued.
-		if !e.FromQueue {
-			s.charge(e.Client.User, Usage{Leases: 1})
-		}
-	case lease.EventWithdrawn, lease.EventLeaseEnded, lease.EventMinHoldEnded:
+	case lease.EventMinHoldStarted:
+		s.charge(e.Client.User, Usage{Leases: 1})
+	case lease.EventMinHoldEnded:
 		s.charge(e.Client.User, Usage{Leases: -1})
 	}
 }

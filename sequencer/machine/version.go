@@ -9,11 +9,7 @@ import (
 // first release, a change to the response or effect of any command must increase it, and must keep
 // the old behavior while a lower version is in force. Members are upgraded one at a time and must
 // always agree.
-const ClusterVersion = 2
-
-// stuckVersion is the version from which a cycle through a semaphore is a deadlock only if its
-// sessions are stuck (N11).
-const stuckVersion = 2
+const ClusterVersion = 1
 
 func checkVersion(version uint32) *pb.Error {
 	if version > ClusterVersion {

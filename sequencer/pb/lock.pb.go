@@ -74,7 +74,7 @@ func (x ListSessionsRequest_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ListSessionsRequest_State.Descriptor instead.
 func (ListSessionsRequest_State) EnumDescriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{28, 0}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{29, 0}
 }
 
 type OpenSessionRequest struct {
@@ -408,7 +408,8 @@ func (x *CloseSessionResponse) GetLeases() []*Lease {
 	return nil
 }
 
-// A zero option means "not given".
+// AcquireRequest names either one lock, with the options beside it, or a set in locks. A zero option
+// means "not given". Once a client has had a response, its retries may omit the locks and options.
 type AcquireRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	SessionId string                 `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
@@ -445,7 +446,10 @@ type AcquireRequest struct {
 	// How long the job has already waited before this request. It counts toward the wait that tools
 	// and metrics report, and never affects a queue. A retry's value is ignored, and more than 30
 	// days count as 30 days (N15).
-	Waited        *durationpb.Duration `protobuf:"bytes,14,opt,name=waited,proto3" json:"waited,omitempty"`
+	Waited *durationpb.Duration `protobuf:"bytes,14,opt,name=waited,proto3" json:"waited,omitempty"`
+	// Instead of lock and its options: up to 10,000 locks, each named once and in any order. They are
+	// granted together, and every ttl and min_hold counts from then (N15).
+	Locks         []*Claim `protobuf:"bytes,15,rep,name=locks,proto3" json:"locks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -578,10 +582,128 @@ func (x *AcquireRequest) GetWaited() *durationpb.Duration {
 	return nil
 }
 
+func (x *AcquireRequest) GetLocks() []*Claim {
+	if x != nil {
+		return x.Locks
+	}
+	return nil
+}
+
+// Claim is one lock of a set. The fields are as in AcquireRequest.
+type Claim struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Lock  string                 `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`
+	Mode  Mode                   `protobuf:"varint,2,opt,name=mode,proto3,enum=lkactor.v1.Mode" json:"mode,omitempty"`
+	Ttl   *durationpb.Duration   `protobuf:"bytes,3,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	// Return LOCKED unless all locks of the set are free, not only this one.
+	NoWait bool `protobuf:"varint,4,opt,name=no_wait,json=noWait,proto3" json:"no_wait,omitempty"`
+	// Return LOCKED if this many requests are queued when the set reaches this lock.
+	MaxQueue      uint32               `protobuf:"varint,5,opt,name=max_queue,json=maxQueue,proto3" json:"max_queue,omitempty"`
+	MinHold       *durationpb.Duration `protobuf:"bytes,6,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
+	Limit         uint32               `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`
+	Latest        int64                `protobuf:"varint,8,opt,name=latest,proto3" json:"latest,omitempty"`
+	Once          string               `protobuf:"bytes,9,opt,name=once,proto3" json:"once,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Claim) Reset() {
+	*x = Claim{}
+	mi := &file_lkactor_v1_lock_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Claim) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Claim) ProtoMessage() {}
+
+func (x *Claim) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_lock_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Claim.ProtoReflect.Descriptor instead.
+func (*Claim) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Claim) GetLock() string {
+	if x != nil {
+		return x.Lock
+	}
+	return ""
+}
+
+func (x *Claim) GetMode() Mode {
+	if x != nil {
+		return x.Mode
+	}
+	return Mode_MODE_UNSPECIFIED
+}
+
+func (x *Claim) GetTtl() *durationpb.Duration {
+	if x != nil {
+		return x.Ttl
+	}
+	return nil
+}
+
+func (x *Claim) GetNoWait() bool {
+	if x != nil {
+		return x.NoWait
+	}
+	return false
+}
+
+func (x *Claim) GetMaxQueue() uint32 {
+	if x != nil {
+		return x.MaxQueue
+	}
+	return 0
+}
+
+func (x *Claim) GetMinHold() *durationpb.Duration {
+	if x != nil {
+		return x.MinHold
+	}
+	return nil
+}
+
+func (x *Claim) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *Claim) GetLatest() int64 {
+	if x != nil {
+		return x.Latest
+	}
+	return 0
+}
+
+func (x *Claim) GetOnce() string {
+	if x != nil {
+		return x.Once
+	}
+	return ""
+}
+
 type AcquireResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Status AcquireStatus          `protobuf:"varint,1,opt,name=status,proto3,enum=lkactor.v1.AcquireStatus" json:"status,omitempty"`
-	// For GRANTED.
+	// For GRANTED, if the acquire has one lock.
 	Lease *Lease `protobuf:"bytes,2,opt,name=lease,proto3" json:"lease,omitempty"`
 	// For QUEUED. 1 is next in line.
 	Position uint32 `protobuf:"varint,3,opt,name=position,proto3" json:"position,omitempty"`
@@ -601,13 +723,20 @@ type AcquireResponse struct {
 	Latest int64 `protobuf:"varint,9,opt,name=latest,proto3" json:"latest,omitempty"`
 	// For REPLACED: the lock's recorded version, or 0.
 	RecordedLatest int64 `protobuf:"varint,10,opt,name=recorded_latest,json=recordedLatest,proto3" json:"recorded_latest,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// For GRANTED, unless the request has the field lock: all leases of the acquire, in lock-name
+	// order.
+	Leases []*Lease `protobuf:"bytes,11,rep,name=leases,proto3" json:"leases,omitempty"`
+	// For every other status: the lock that the status and the other fields are about. For a set, it
+	// changes with each move. It is empty if the request was canceled before it arrived, or has been
+	// followed by a higher seq.
+	Lock          string `protobuf:"bytes,12,opt,name=lock,proto3" json:"lock,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AcquireResponse) Reset() {
 	*x = AcquireResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[7]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -619,7 +748,7 @@ func (x *AcquireResponse) String() string {
 func (*AcquireResponse) ProtoMessage() {}
 
 func (x *AcquireResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[7]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -632,7 +761,7 @@ func (x *AcquireResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireResponse.ProtoReflect.Descriptor instead.
 func (*AcquireResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{7}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *AcquireResponse) GetStatus() AcquireStatus {
@@ -705,6 +834,20 @@ func (x *AcquireResponse) GetRecordedLatest() int64 {
 	return 0
 }
 
+func (x *AcquireResponse) GetLeases() []*Lease {
+	if x != nil {
+		return x.Leases
+	}
+	return nil
+}
+
+func (x *AcquireResponse) GetLock() string {
+	if x != nil {
+		return x.Lock
+	}
+	return ""
+}
+
 type CancelAcquireRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	SessionId     string                 `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
@@ -715,7 +858,7 @@ type CancelAcquireRequest struct {
 
 func (x *CancelAcquireRequest) Reset() {
 	*x = CancelAcquireRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[8]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -727,7 +870,7 @@ func (x *CancelAcquireRequest) String() string {
 func (*CancelAcquireRequest) ProtoMessage() {}
 
 func (x *CancelAcquireRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[8]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -740,7 +883,7 @@ func (x *CancelAcquireRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelAcquireRequest.ProtoReflect.Descriptor instead.
 func (*CancelAcquireRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{8}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *CancelAcquireRequest) GetSessionId() string {
@@ -766,7 +909,7 @@ type CancelAcquireResponse struct {
 
 func (x *CancelAcquireResponse) Reset() {
 	*x = CancelAcquireResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[9]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -778,7 +921,7 @@ func (x *CancelAcquireResponse) String() string {
 func (*CancelAcquireResponse) ProtoMessage() {}
 
 func (x *CancelAcquireResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[9]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -791,7 +934,7 @@ func (x *CancelAcquireResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelAcquireResponse.ProtoReflect.Descriptor instead.
 func (*CancelAcquireResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{9}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *CancelAcquireResponse) GetStatus() AcquireStatus {
@@ -814,7 +957,7 @@ type RenewRequest struct {
 
 func (x *RenewRequest) Reset() {
 	*x = RenewRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[10]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -826,7 +969,7 @@ func (x *RenewRequest) String() string {
 func (*RenewRequest) ProtoMessage() {}
 
 func (x *RenewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[10]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -839,7 +982,7 @@ func (x *RenewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewRequest.ProtoReflect.Descriptor instead.
 func (*RenewRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{10}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RenewRequest) GetSessionId() string {
@@ -879,7 +1022,7 @@ type RenewResponse struct {
 
 func (x *RenewResponse) Reset() {
 	*x = RenewResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[11]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -891,7 +1034,7 @@ func (x *RenewResponse) String() string {
 func (*RenewResponse) ProtoMessage() {}
 
 func (x *RenewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[11]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -904,7 +1047,7 @@ func (x *RenewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewResponse.ProtoReflect.Descriptor instead.
 func (*RenewResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{11}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RenewResponse) GetLease() *Lease {
@@ -933,7 +1076,7 @@ type ReleaseRequest struct {
 
 func (x *ReleaseRequest) Reset() {
 	*x = ReleaseRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[12]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -945,7 +1088,7 @@ func (x *ReleaseRequest) String() string {
 func (*ReleaseRequest) ProtoMessage() {}
 
 func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[12]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -958,7 +1101,7 @@ func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{12}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ReleaseRequest) GetSessionId() string {
@@ -1015,7 +1158,7 @@ type ReleaseResponse struct {
 
 func (x *ReleaseResponse) Reset() {
 	*x = ReleaseResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[13]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1027,7 +1170,7 @@ func (x *ReleaseResponse) String() string {
 func (*ReleaseResponse) ProtoMessage() {}
 
 func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[13]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1040,7 +1183,7 @@ func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{13}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ReleaseResponse) GetReleased() bool {
@@ -1071,7 +1214,7 @@ type MarkDoneRequest struct {
 
 func (x *MarkDoneRequest) Reset() {
 	*x = MarkDoneRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[14]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1083,7 +1226,7 @@ func (x *MarkDoneRequest) String() string {
 func (*MarkDoneRequest) ProtoMessage() {}
 
 func (x *MarkDoneRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[14]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1096,7 +1239,7 @@ func (x *MarkDoneRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkDoneRequest.ProtoReflect.Descriptor instead.
 func (*MarkDoneRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{14}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *MarkDoneRequest) GetLock() string {
@@ -1128,7 +1271,7 @@ type MarkDoneResponse struct {
 
 func (x *MarkDoneResponse) Reset() {
 	*x = MarkDoneResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[15]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1140,7 +1283,7 @@ func (x *MarkDoneResponse) String() string {
 func (*MarkDoneResponse) ProtoMessage() {}
 
 func (x *MarkDoneResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[15]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1153,7 +1296,7 @@ func (x *MarkDoneResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkDoneResponse.ProtoReflect.Descriptor instead.
 func (*MarkDoneResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{15}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{16}
 }
 
 type WriteRequest struct {
@@ -1169,7 +1312,7 @@ type WriteRequest struct {
 
 func (x *WriteRequest) Reset() {
 	*x = WriteRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[16]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1181,7 +1324,7 @@ func (x *WriteRequest) String() string {
 func (*WriteRequest) ProtoMessage() {}
 
 func (x *WriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[16]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1194,7 +1337,7 @@ func (x *WriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteRequest.ProtoReflect.Descriptor instead.
 func (*WriteRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{16}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *WriteRequest) GetLock() string {
@@ -1233,7 +1376,7 @@ type WriteResponse struct {
 
 func (x *WriteResponse) Reset() {
 	*x = WriteResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[17]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1245,7 +1388,7 @@ func (x *WriteResponse) String() string {
 func (*WriteResponse) ProtoMessage() {}
 
 func (x *WriteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[17]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1258,7 +1401,7 @@ func (x *WriteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteResponse.ProtoReflect.Descriptor instead.
 func (*WriteResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{17}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{18}
 }
 
 type DeleteRequest struct {
@@ -1272,7 +1415,7 @@ type DeleteRequest struct {
 
 func (x *DeleteRequest) Reset() {
 	*x = DeleteRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[18]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1284,7 +1427,7 @@ func (x *DeleteRequest) String() string {
 func (*DeleteRequest) ProtoMessage() {}
 
 func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[18]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1297,7 +1440,7 @@ func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{18}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DeleteRequest) GetLock() string {
@@ -1329,7 +1472,7 @@ type DeleteResponse struct {
 
 func (x *DeleteResponse) Reset() {
 	*x = DeleteResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[19]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1341,7 +1484,7 @@ func (x *DeleteResponse) String() string {
 func (*DeleteResponse) ProtoMessage() {}
 
 func (x *DeleteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[19]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1354,7 +1497,7 @@ func (x *DeleteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteResponse.ProtoReflect.Descriptor instead.
 func (*DeleteResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{19}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{20}
 }
 
 type ReadRequest struct {
@@ -1367,7 +1510,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[20]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1379,7 +1522,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[20]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1392,7 +1535,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{20}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ReadRequest) GetLock() string {
@@ -1419,7 +1562,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[21]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1431,7 +1574,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[21]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1444,7 +1587,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{21}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ReadResponse) GetValue() string {
@@ -1465,7 +1608,7 @@ type GetLockRequest struct {
 
 func (x *GetLockRequest) Reset() {
 	*x = GetLockRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[22]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1477,7 +1620,7 @@ func (x *GetLockRequest) String() string {
 func (*GetLockRequest) ProtoMessage() {}
 
 func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[22]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1490,7 +1633,7 @@ func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockRequest.ProtoReflect.Descriptor instead.
 func (*GetLockRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{22}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *GetLockRequest) GetLock() string {
@@ -1520,7 +1663,7 @@ type GetLockResponse struct {
 
 func (x *GetLockResponse) Reset() {
 	*x = GetLockResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[23]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1532,7 +1675,7 @@ func (x *GetLockResponse) String() string {
 func (*GetLockResponse) ProtoMessage() {}
 
 func (x *GetLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[23]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1545,7 +1688,7 @@ func (x *GetLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockResponse.ProtoReflect.Descriptor instead.
 func (*GetLockResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{23}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *GetLockResponse) GetLock() *Lock {
@@ -1580,7 +1723,7 @@ type GetSessionRequest struct {
 
 func (x *GetSessionRequest) Reset() {
 	*x = GetSessionRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[24]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1592,7 +1735,7 @@ func (x *GetSessionRequest) String() string {
 func (*GetSessionRequest) ProtoMessage() {}
 
 func (x *GetSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[24]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1605,7 +1748,7 @@ func (x *GetSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSessionRequest.ProtoReflect.Descriptor instead.
 func (*GetSessionRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{24}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *GetSessionRequest) GetSessionId() string {
@@ -1642,7 +1785,7 @@ type GetSessionResponse struct {
 
 func (x *GetSessionResponse) Reset() {
 	*x = GetSessionResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[25]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1654,7 +1797,7 @@ func (x *GetSessionResponse) String() string {
 func (*GetSessionResponse) ProtoMessage() {}
 
 func (x *GetSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[25]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1667,7 +1810,7 @@ func (x *GetSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSessionResponse.ProtoReflect.Descriptor instead.
 func (*GetSessionResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{25}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *GetSessionResponse) GetSession() *Session {
@@ -1733,7 +1876,7 @@ type ListLocksRequest struct {
 
 func (x *ListLocksRequest) Reset() {
 	*x = ListLocksRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[26]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1745,7 +1888,7 @@ func (x *ListLocksRequest) String() string {
 func (*ListLocksRequest) ProtoMessage() {}
 
 func (x *ListLocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[26]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1758,7 +1901,7 @@ func (x *ListLocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLocksRequest.ProtoReflect.Descriptor instead.
 func (*ListLocksRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{26}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ListLocksRequest) GetPrefix() string {
@@ -1816,7 +1959,7 @@ type ListLocksResponse struct {
 
 func (x *ListLocksResponse) Reset() {
 	*x = ListLocksResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[27]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1828,7 +1971,7 @@ func (x *ListLocksResponse) String() string {
 func (*ListLocksResponse) ProtoMessage() {}
 
 func (x *ListLocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[27]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1841,7 +1984,7 @@ func (x *ListLocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLocksResponse.ProtoReflect.Descriptor instead.
 func (*ListLocksResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{27}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ListLocksResponse) GetLocks() []*Lock {
@@ -1885,7 +2028,7 @@ type ListSessionsRequest struct {
 
 func (x *ListSessionsRequest) Reset() {
 	*x = ListSessionsRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[28]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1897,7 +2040,7 @@ func (x *ListSessionsRequest) String() string {
 func (*ListSessionsRequest) ProtoMessage() {}
 
 func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[28]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1910,7 +2053,7 @@ func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsRequest.ProtoReflect.Descriptor instead.
 func (*ListSessionsRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{28}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ListSessionsRequest) GetPrefix() string {
@@ -1966,7 +2109,7 @@ type ListSessionsResponse struct {
 
 func (x *ListSessionsResponse) Reset() {
 	*x = ListSessionsResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[29]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1978,7 +2121,7 @@ func (x *ListSessionsResponse) String() string {
 func (*ListSessionsResponse) ProtoMessage() {}
 
 func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[29]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1991,7 +2134,7 @@ func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsResponse.ProtoReflect.Descriptor instead.
 func (*ListSessionsResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{29}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ListSessionsResponse) GetSessions() []*Session {
@@ -2024,7 +2167,7 @@ type GetWaitChainRequest struct {
 
 func (x *GetWaitChainRequest) Reset() {
 	*x = GetWaitChainRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[30]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2036,7 +2179,7 @@ func (x *GetWaitChainRequest) String() string {
 func (*GetWaitChainRequest) ProtoMessage() {}
 
 func (x *GetWaitChainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[30]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2049,7 +2192,7 @@ func (x *GetWaitChainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWaitChainRequest.ProtoReflect.Descriptor instead.
 func (*GetWaitChainRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{30}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *GetWaitChainRequest) GetSessionId() string {
@@ -2078,7 +2221,7 @@ type GetWaitChainResponse struct {
 
 func (x *GetWaitChainResponse) Reset() {
 	*x = GetWaitChainResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[31]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2090,7 +2233,7 @@ func (x *GetWaitChainResponse) String() string {
 func (*GetWaitChainResponse) ProtoMessage() {}
 
 func (x *GetWaitChainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[31]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2103,7 +2246,7 @@ func (x *GetWaitChainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWaitChainResponse.ProtoReflect.Descriptor instead.
 func (*GetWaitChainResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{31}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *GetWaitChainResponse) GetLinks() []*GetWaitChainResponse_Link {
@@ -2152,7 +2295,7 @@ type ListEventsRequest struct {
 
 func (x *ListEventsRequest) Reset() {
 	*x = ListEventsRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[32]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2164,7 +2307,7 @@ func (x *ListEventsRequest) String() string {
 func (*ListEventsRequest) ProtoMessage() {}
 
 func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[32]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2177,7 +2320,7 @@ func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsRequest.ProtoReflect.Descriptor instead.
 func (*ListEventsRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{32}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ListEventsRequest) GetAfterRevision() uint64 {
@@ -2227,7 +2370,7 @@ type ListEventsResponse struct {
 
 func (x *ListEventsResponse) Reset() {
 	*x = ListEventsResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[33]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2239,7 +2382,7 @@ func (x *ListEventsResponse) String() string {
 func (*ListEventsResponse) ProtoMessage() {}
 
 func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[33]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2252,7 +2395,7 @@ func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsResponse.ProtoReflect.Descriptor instead.
 func (*ListEventsResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{33}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ListEventsResponse) GetEvents() []*Event {
@@ -2285,7 +2428,7 @@ type ListProblemsRequest struct {
 
 func (x *ListProblemsRequest) Reset() {
 	*x = ListProblemsRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[34]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2297,7 +2440,7 @@ func (x *ListProblemsRequest) String() string {
 func (*ListProblemsRequest) ProtoMessage() {}
 
 func (x *ListProblemsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[34]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2310,7 +2453,7 @@ func (x *ListProblemsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProblemsRequest.ProtoReflect.Descriptor instead.
 func (*ListProblemsRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{34}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ListProblemsRequest) GetLock() string {
@@ -2361,7 +2504,7 @@ type ListProblemsResponse struct {
 
 func (x *ListProblemsResponse) Reset() {
 	*x = ListProblemsResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[35]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2373,7 +2516,7 @@ func (x *ListProblemsResponse) String() string {
 func (*ListProblemsResponse) ProtoMessage() {}
 
 func (x *ListProblemsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[35]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2386,7 +2529,7 @@ func (x *ListProblemsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProblemsResponse.ProtoReflect.Descriptor instead.
 func (*ListProblemsResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{35}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ListProblemsResponse) GetDeadlocks() []*Event {
@@ -2443,7 +2586,7 @@ type RefusingLease struct {
 
 func (x *RefusingLease) Reset() {
 	*x = RefusingLease{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[36]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2455,7 +2598,7 @@ func (x *RefusingLease) String() string {
 func (*RefusingLease) ProtoMessage() {}
 
 func (x *RefusingLease) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[36]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2468,7 +2611,7 @@ func (x *RefusingLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusingLease.ProtoReflect.Descriptor instead.
 func (*RefusingLease) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{36}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *RefusingLease) GetLock() string {
@@ -2521,7 +2664,7 @@ type GetStatsRequest struct {
 
 func (x *GetStatsRequest) Reset() {
 	*x = GetStatsRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[37]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2533,7 +2676,7 @@ func (x *GetStatsRequest) String() string {
 func (*GetStatsRequest) ProtoMessage() {}
 
 func (x *GetStatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[37]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2546,7 +2689,7 @@ func (x *GetStatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatsRequest.ProtoReflect.Descriptor instead.
 func (*GetStatsRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{37}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{38}
 }
 
 type GetStatsResponse struct {
@@ -2573,7 +2716,7 @@ type GetStatsResponse struct {
 
 func (x *GetStatsResponse) Reset() {
 	*x = GetStatsResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[38]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2585,7 +2728,7 @@ func (x *GetStatsResponse) String() string {
 func (*GetStatsResponse) ProtoMessage() {}
 
 func (x *GetStatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[38]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2598,7 +2741,7 @@ func (x *GetStatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatsResponse.ProtoReflect.Descriptor instead.
 func (*GetStatsResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{38}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *GetStatsResponse) GetTotals() *GetStatsResponse_Totals {
@@ -2652,7 +2795,7 @@ type GetUserRequest struct {
 
 func (x *GetUserRequest) Reset() {
 	*x = GetUserRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[39]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2664,7 +2807,7 @@ func (x *GetUserRequest) String() string {
 func (*GetUserRequest) ProtoMessage() {}
 
 func (x *GetUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[39]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2677,7 +2820,7 @@ func (x *GetUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUserRequest.ProtoReflect.Descriptor instead.
 func (*GetUserRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{39}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{40}
 }
 
 type GetUserResponse struct {
@@ -2694,7 +2837,7 @@ type GetUserResponse struct {
 
 func (x *GetUserResponse) Reset() {
 	*x = GetUserResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[40]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2706,7 +2849,7 @@ func (x *GetUserResponse) String() string {
 func (*GetUserResponse) ProtoMessage() {}
 
 func (x *GetUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[40]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2719,7 +2862,7 @@ func (x *GetUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUserResponse.ProtoReflect.Descriptor instead.
 func (*GetUserResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{40}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *GetUserResponse) GetName() string {
@@ -2755,7 +2898,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[41]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2767,7 +2910,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[41]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2780,7 +2923,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{41}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *WatchRequest) GetAfterRevision() uint64 {
@@ -2816,7 +2959,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[42]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2828,7 +2971,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[42]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2841,7 +2984,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{42}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *WatchResponse) GetEvents() []*Event {
@@ -2868,7 +3011,7 @@ type BatchRequest struct {
 
 func (x *BatchRequest) Reset() {
 	*x = BatchRequest{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[43]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2880,7 +3023,7 @@ func (x *BatchRequest) String() string {
 func (*BatchRequest) ProtoMessage() {}
 
 func (x *BatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[43]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2893,7 +3036,7 @@ func (x *BatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRequest.ProtoReflect.Descriptor instead.
 func (*BatchRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{43}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *BatchRequest) GetRequests() []*Request {
@@ -2912,7 +3055,7 @@ type BatchResponse struct {
 
 func (x *BatchResponse) Reset() {
 	*x = BatchResponse{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[44]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2924,7 +3067,7 @@ func (x *BatchResponse) String() string {
 func (*BatchResponse) ProtoMessage() {}
 
 func (x *BatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[44]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2937,7 +3080,7 @@ func (x *BatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchResponse.ProtoReflect.Descriptor instead.
 func (*BatchResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{44}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *BatchResponse) GetItems() []*BatchResponse_Item {
@@ -2980,7 +3123,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[45]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2992,7 +3135,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[45]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3005,7 +3148,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{45}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Request) GetOp() isRequest_Op {
@@ -3368,7 +3511,7 @@ type Response struct {
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[46]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3380,7 +3523,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[46]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3393,7 +3536,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{46}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Response) GetResult() isResponse_Result {
@@ -3751,7 +3894,7 @@ type GetSessionResponse_Blocked struct {
 
 func (x *GetSessionResponse_Blocked) Reset() {
 	*x = GetSessionResponse_Blocked{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[48]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3763,7 +3906,7 @@ func (x *GetSessionResponse_Blocked) String() string {
 func (*GetSessionResponse_Blocked) ProtoMessage() {}
 
 func (x *GetSessionResponse_Blocked) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[48]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3776,7 +3919,7 @@ func (x *GetSessionResponse_Blocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSessionResponse_Blocked.ProtoReflect.Descriptor instead.
 func (*GetSessionResponse_Blocked) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{25, 0}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{26, 0}
 }
 
 func (x *GetSessionResponse_Blocked) GetWaiter() *Waiter {
@@ -3812,7 +3955,7 @@ type GetWaitChainResponse_Link struct {
 
 func (x *GetWaitChainResponse_Link) Reset() {
 	*x = GetWaitChainResponse_Link{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[49]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3824,7 +3967,7 @@ func (x *GetWaitChainResponse_Link) String() string {
 func (*GetWaitChainResponse_Link) ProtoMessage() {}
 
 func (x *GetWaitChainResponse_Link) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[49]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3837,7 +3980,7 @@ func (x *GetWaitChainResponse_Link) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWaitChainResponse_Link.ProtoReflect.Descriptor instead.
 func (*GetWaitChainResponse_Link) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{31, 0}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{32, 0}
 }
 
 func (x *GetWaitChainResponse_Link) GetWaiter() *Waiter {
@@ -3870,7 +4013,7 @@ type GetStatsResponse_Totals struct {
 
 func (x *GetStatsResponse_Totals) Reset() {
 	*x = GetStatsResponse_Totals{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[50]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3882,7 +4025,7 @@ func (x *GetStatsResponse_Totals) String() string {
 func (*GetStatsResponse_Totals) ProtoMessage() {}
 
 func (x *GetStatsResponse_Totals) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[50]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3895,7 +4038,7 @@ func (x *GetStatsResponse_Totals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatsResponse_Totals.ProtoReflect.Descriptor instead.
 func (*GetStatsResponse_Totals) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{38, 0}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{39, 0}
 }
 
 func (x *GetStatsResponse_Totals) GetSessions() uint32 {
@@ -3945,7 +4088,7 @@ type GetStatsResponse_Sample struct {
 
 func (x *GetStatsResponse_Sample) Reset() {
 	*x = GetStatsResponse_Sample{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[51]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3957,7 +4100,7 @@ func (x *GetStatsResponse_Sample) String() string {
 func (*GetStatsResponse_Sample) ProtoMessage() {}
 
 func (x *GetStatsResponse_Sample) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[51]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3970,7 +4113,7 @@ func (x *GetStatsResponse_Sample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatsResponse_Sample.ProtoReflect.Descriptor instead.
 func (*GetStatsResponse_Sample) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{38, 1}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{39, 1}
 }
 
 func (x *GetStatsResponse_Sample) GetGrants() uint32 {
@@ -4026,7 +4169,7 @@ type GetStatsResponse_Blocker struct {
 
 func (x *GetStatsResponse_Blocker) Reset() {
 	*x = GetStatsResponse_Blocker{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[52]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4038,7 +4181,7 @@ func (x *GetStatsResponse_Blocker) String() string {
 func (*GetStatsResponse_Blocker) ProtoMessage() {}
 
 func (x *GetStatsResponse_Blocker) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[52]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4051,7 +4194,7 @@ func (x *GetStatsResponse_Blocker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatsResponse_Blocker.ProtoReflect.Descriptor instead.
 func (*GetStatsResponse_Blocker) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{38, 2}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{39, 2}
 }
 
 func (x *GetStatsResponse_Blocker) GetHolder() *Holder {
@@ -4142,7 +4285,7 @@ type BatchResponse_Item struct {
 
 func (x *BatchResponse_Item) Reset() {
 	*x = BatchResponse_Item{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[54]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4154,7 +4297,7 @@ func (x *BatchResponse_Item) String() string {
 func (*BatchResponse_Item) ProtoMessage() {}
 
 func (x *BatchResponse_Item) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[54]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4167,7 +4310,7 @@ func (x *BatchResponse_Item) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchResponse_Item.ProtoReflect.Descriptor instead.
 func (*BatchResponse_Item) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{44, 0}
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{45, 0}
 }
 
 func (x *BatchResponse_Item) GetIndex() uint32 {
@@ -4215,7 +4358,7 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\aexpired\x18\x02 \x01(\bR\aexpired\"Y\n" +
 	"\x14CloseSessionResponse\x12\x16\n" +
 	"\x06closed\x18\x01 \x01(\bR\x06closed\x12)\n" +
-	"\x06leases\x18\x02 \x03(\v2\x11.lkactor.v1.LeaseR\x06leases\"\xe4\x03\n" +
+	"\x06leases\x18\x02 \x03(\v2\x11.lkactor.v1.LeaseR\x06leases\"\x8d\x04\n" +
 	"\x0eAcquireRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x10\n" +
@@ -4232,7 +4375,18 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\x06latest\x18\v \x01(\x03R\x06latest\x12\x12\n" +
 	"\x04once\x18\f \x01(\tR\x04once\x12\x1b\n" +
 	"\twill_wait\x18\r \x01(\bR\bwillWait\x121\n" +
-	"\x06waited\x18\x0e \x01(\v2\x19.google.protobuf.DurationR\x06waited\"\x9a\x03\n" +
+	"\x06waited\x18\x0e \x01(\v2\x19.google.protobuf.DurationR\x06waited\x12'\n" +
+	"\x05locks\x18\x0f \x03(\v2\x11.lkactor.v1.ClaimR\x05locks\"\x9c\x02\n" +
+	"\x05Claim\x12\x12\n" +
+	"\x04lock\x18\x01 \x01(\tR\x04lock\x12$\n" +
+	"\x04mode\x18\x02 \x01(\x0e2\x10.lkactor.v1.ModeR\x04mode\x12+\n" +
+	"\x03ttl\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12\x17\n" +
+	"\ano_wait\x18\x04 \x01(\bR\x06noWait\x12\x1b\n" +
+	"\tmax_queue\x18\x05 \x01(\rR\bmaxQueue\x124\n" +
+	"\bmin_hold\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\aminHold\x12\x14\n" +
+	"\x05limit\x18\a \x01(\rR\x05limit\x12\x16\n" +
+	"\x06latest\x18\b \x01(\x03R\x06latest\x12\x12\n" +
+	"\x04once\x18\t \x01(\tR\x04once\"\xd9\x03\n" +
 	"\x0fAcquireResponse\x121\n" +
 	"\x06status\x18\x01 \x01(\x0e2\x19.lkactor.v1.AcquireStatusR\x06status\x12'\n" +
 	"\x05lease\x18\x02 \x01(\v2\x11.lkactor.v1.LeaseR\x05lease\x12\x1a\n" +
@@ -4244,7 +4398,9 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\x05cycle\x18\b \x03(\v2\x14.lkactor.v1.WaitEdgeR\x05cycle\x12\x16\n" +
 	"\x06latest\x18\t \x01(\x03R\x06latest\x12'\n" +
 	"\x0frecorded_latest\x18\n" +
-	" \x01(\x03R\x0erecordedLatest\"G\n" +
+	" \x01(\x03R\x0erecordedLatest\x12)\n" +
+	"\x06leases\x18\v \x03(\v2\x11.lkactor.v1.LeaseR\x06leases\x12\x12\n" +
+	"\x04lock\x18\f \x01(\tR\x04lock\"G\n" +
 	"\x14CancelAcquireRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x10\n" +
@@ -4543,7 +4699,7 @@ func file_lkactor_v1_lock_proto_rawDescGZIP() []byte {
 }
 
 var file_lkactor_v1_lock_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_lkactor_v1_lock_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
+var file_lkactor_v1_lock_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
 var file_lkactor_v1_lock_proto_goTypes = []any{
 	(ListSessionsRequest_State)(0),     // 0: lkactor.v1.ListSessionsRequest.State
 	(*OpenSessionRequest)(nil),         // 1: lkactor.v1.OpenSessionRequest
@@ -4553,227 +4709,233 @@ var file_lkactor_v1_lock_proto_goTypes = []any{
 	(*CloseSessionRequest)(nil),        // 5: lkactor.v1.CloseSessionRequest
 	(*CloseSessionResponse)(nil),       // 6: lkactor.v1.CloseSessionResponse
 	(*AcquireRequest)(nil),             // 7: lkactor.v1.AcquireRequest
-	(*AcquireResponse)(nil),            // 8: lkactor.v1.AcquireResponse
-	(*CancelAcquireRequest)(nil),       // 9: lkactor.v1.CancelAcquireRequest
-	(*CancelAcquireResponse)(nil),      // 10: lkactor.v1.CancelAcquireResponse
-	(*RenewRequest)(nil),               // 11: lkactor.v1.RenewRequest
-	(*RenewResponse)(nil),              // 12: lkactor.v1.RenewResponse
-	(*ReleaseRequest)(nil),             // 13: lkactor.v1.ReleaseRequest
-	(*ReleaseResponse)(nil),            // 14: lkactor.v1.ReleaseResponse
-	(*MarkDoneRequest)(nil),            // 15: lkactor.v1.MarkDoneRequest
-	(*MarkDoneResponse)(nil),           // 16: lkactor.v1.MarkDoneResponse
-	(*WriteRequest)(nil),               // 17: lkactor.v1.WriteRequest
-	(*WriteResponse)(nil),              // 18: lkactor.v1.WriteResponse
-	(*DeleteRequest)(nil),              // 19: lkactor.v1.DeleteRequest
-	(*DeleteResponse)(nil),             // 20: lkactor.v1.DeleteResponse
-	(*ReadRequest)(nil),                // 21: lkactor.v1.ReadRequest
-	(*ReadResponse)(nil),               // 22: lkactor.v1.ReadResponse
-	(*GetLockRequest)(nil),             // 23: lkactor.v1.GetLockRequest
-	(*GetLockResponse)(nil),            // 24: lkactor.v1.GetLockResponse
-	(*GetSessionRequest)(nil),          // 25: lkactor.v1.GetSessionRequest
-	(*GetSessionResponse)(nil),         // 26: lkactor.v1.GetSessionResponse
-	(*ListLocksRequest)(nil),           // 27: lkactor.v1.ListLocksRequest
-	(*ListLocksResponse)(nil),          // 28: lkactor.v1.ListLocksResponse
-	(*ListSessionsRequest)(nil),        // 29: lkactor.v1.ListSessionsRequest
-	(*ListSessionsResponse)(nil),       // 30: lkactor.v1.ListSessionsResponse
-	(*GetWaitChainRequest)(nil),        // 31: lkactor.v1.GetWaitChainRequest
-	(*GetWaitChainResponse)(nil),       // 32: lkactor.v1.GetWaitChainResponse
-	(*ListEventsRequest)(nil),          // 33: lkactor.v1.ListEventsRequest
-	(*ListEventsResponse)(nil),         // 34: lkactor.v1.ListEventsResponse
-	(*ListProblemsRequest)(nil),        // 35: lkactor.v1.ListProblemsRequest
-	(*ListProblemsResponse)(nil),       // 36: lkactor.v1.ListProblemsResponse
-	(*RefusingLease)(nil),              // 37: lkactor.v1.RefusingLease
-	(*GetStatsRequest)(nil),            // 38: lkactor.v1.GetStatsRequest
-	(*GetStatsResponse)(nil),           // 39: lkactor.v1.GetStatsResponse
-	(*GetUserRequest)(nil),             // 40: lkactor.v1.GetUserRequest
-	(*GetUserResponse)(nil),            // 41: lkactor.v1.GetUserResponse
-	(*WatchRequest)(nil),               // 42: lkactor.v1.WatchRequest
-	(*WatchResponse)(nil),              // 43: lkactor.v1.WatchResponse
-	(*BatchRequest)(nil),               // 44: lkactor.v1.BatchRequest
-	(*BatchResponse)(nil),              // 45: lkactor.v1.BatchResponse
-	(*Request)(nil),                    // 46: lkactor.v1.Request
-	(*Response)(nil),                   // 47: lkactor.v1.Response
-	nil,                                // 48: lkactor.v1.OpenSessionRequest.MetadataEntry
-	(*GetSessionResponse_Blocked)(nil), // 49: lkactor.v1.GetSessionResponse.Blocked
-	(*GetWaitChainResponse_Link)(nil),  // 50: lkactor.v1.GetWaitChainResponse.Link
-	(*GetStatsResponse_Totals)(nil),    // 51: lkactor.v1.GetStatsResponse.Totals
-	(*GetStatsResponse_Sample)(nil),    // 52: lkactor.v1.GetStatsResponse.Sample
-	(*GetStatsResponse_Blocker)(nil),   // 53: lkactor.v1.GetStatsResponse.Blocker
-	nil,                                // 54: lkactor.v1.GetUserResponse.RolesEntry
-	(*BatchResponse_Item)(nil),         // 55: lkactor.v1.BatchResponse.Item
-	(*durationpb.Duration)(nil),        // 56: google.protobuf.Duration
-	(*Lease)(nil),                      // 57: lkactor.v1.Lease
-	(AcquireStatus)(0),                 // 58: lkactor.v1.AcquireStatus
-	(Mode)(0),                          // 59: lkactor.v1.Mode
-	(*Holder)(nil),                     // 60: lkactor.v1.Holder
-	(*MinHold)(nil),                    // 61: lkactor.v1.MinHold
-	(*WaitEdge)(nil),                   // 62: lkactor.v1.WaitEdge
-	(*Lock)(nil),                       // 63: lkactor.v1.Lock
-	(*Interval)(nil),                   // 64: lkactor.v1.Interval
-	(*Session)(nil),                    // 65: lkactor.v1.Session
-	(*Event)(nil),                      // 66: lkactor.v1.Event
-	(*SessionInfo)(nil),                // 67: lkactor.v1.SessionInfo
-	(*RevokeRequest)(nil),              // 68: lkactor.v1.RevokeRequest
-	(*RevokeSessionRequest)(nil),       // 69: lkactor.v1.RevokeSessionRequest
-	(*Error)(nil),                      // 70: lkactor.v1.Error
-	(*RevokeResponse)(nil),             // 71: lkactor.v1.RevokeResponse
-	(*RevokeSessionResponse)(nil),      // 72: lkactor.v1.RevokeSessionResponse
-	(*Waiter)(nil),                     // 73: lkactor.v1.Waiter
+	(*Claim)(nil),                      // 8: lkactor.v1.Claim
+	(*AcquireResponse)(nil),            // 9: lkactor.v1.AcquireResponse
+	(*CancelAcquireRequest)(nil),       // 10: lkactor.v1.CancelAcquireRequest
+	(*CancelAcquireResponse)(nil),      // 11: lkactor.v1.CancelAcquireResponse
+	(*RenewRequest)(nil),               // 12: lkactor.v1.RenewRequest
+	(*RenewResponse)(nil),              // 13: lkactor.v1.RenewResponse
+	(*ReleaseRequest)(nil),             // 14: lkactor.v1.ReleaseRequest
+	(*ReleaseResponse)(nil),            // 15: lkactor.v1.ReleaseResponse
+	(*MarkDoneRequest)(nil),            // 16: lkactor.v1.MarkDoneRequest
+	(*MarkDoneResponse)(nil),           // 17: lkactor.v1.MarkDoneResponse
+	(*WriteRequest)(nil),               // 18: lkactor.v1.WriteRequest
+	(*WriteResponse)(nil),              // 19: lkactor.v1.WriteResponse
+	(*DeleteRequest)(nil),              // 20: lkactor.v1.DeleteRequest
+	(*DeleteResponse)(nil),             // 21: lkactor.v1.DeleteResponse
+	(*ReadRequest)(nil),                // 22: lkactor.v1.ReadRequest
+	(*ReadResponse)(nil),               // 23: lkactor.v1.ReadResponse
+	(*GetLockRequest)(nil),             // 24: lkactor.v1.GetLockRequest
+	(*GetLockResponse)(nil),            // 25: lkactor.v1.GetLockResponse
+	(*GetSessionRequest)(nil),          // 26: lkactor.v1.GetSessionRequest
+	(*GetSessionResponse)(nil),         // 27: lkactor.v1.GetSessionResponse
+	(*ListLocksRequest)(nil),           // 28: lkactor.v1.ListLocksRequest
+	(*ListLocksResponse)(nil),          // 29: lkactor.v1.ListLocksResponse
+	(*ListSessionsRequest)(nil),        // 30: lkactor.v1.ListSessionsRequest
+	(*ListSessionsResponse)(nil),       // 31: lkactor.v1.ListSessionsResponse
+	(*GetWaitChainRequest)(nil),        // 32: lkactor.v1.GetWaitChainRequest
+	(*GetWaitChainResponse)(nil),       // 33: lkactor.v1.GetWaitChainResponse
+	(*ListEventsRequest)(nil),          // 34: lkactor.v1.ListEventsRequest
+	(*ListEventsResponse)(nil),         // 35: lkactor.v1.ListEventsResponse
+	(*ListProblemsRequest)(nil),        // 36: lkactor.v1.ListProblemsRequest
+	(*ListProblemsResponse)(nil),       // 37: lkactor.v1.ListProblemsResponse
+	(*RefusingLease)(nil),              // 38: lkactor.v1.RefusingLease
+	(*GetStatsRequest)(nil),            // 39: lkactor.v1.GetStatsRequest
+	(*GetStatsResponse)(nil),           // 40: lkactor.v1.GetStatsResponse
+	(*GetUserRequest)(nil),             // 41: lkactor.v1.GetUserRequest
+	(*GetUserResponse)(nil),            // 42: lkactor.v1.GetUserResponse
+	(*WatchRequest)(nil),               // 43: lkactor.v1.WatchRequest
+	(*WatchResponse)(nil),              // 44: lkactor.v1.WatchResponse
+	(*BatchRequest)(nil),               // 45: lkactor.v1.BatchRequest
+	(*BatchResponse)(nil),              // 46: lkactor.v1.BatchResponse
+	(*Request)(nil),                    // 47: lkactor.v1.Request
+	(*Response)(nil),                   // 48: lkactor.v1.Response
+	nil,                                // 49: lkactor.v1.OpenSessionRequest.MetadataEntry
+	(*GetSessionResponse_Blocked)(nil), // 50: lkactor.v1.GetSessionResponse.Blocked
+	(*GetWaitChainResponse_Link)(nil),  // 51: lkactor.v1.GetWaitChainResponse.Link
+	(*GetStatsResponse_Totals)(nil),    // 52: lkactor.v1.GetStatsResponse.Totals
+	(*GetStatsResponse_Sample)(nil),    // 53: lkactor.v1.GetStatsResponse.Sample
+	(*GetStatsResponse_Blocker)(nil),   // 54: lkactor.v1.GetStatsResponse.Blocker
+	nil,                                // 55: lkactor.v1.GetUserResponse.RolesEntry
+	(*BatchResponse_Item)(nil),         // 56: lkactor.v1.BatchResponse.Item
+	(*durationpb.Duration)(nil),        // 57: google.protobuf.Duration
+	(*Lease)(nil),                      // 58: lkactor.v1.Lease
+	(AcquireStatus)(0),                 // 59: lkactor.v1.AcquireStatus
+	(Mode)(0),                          // 60: lkactor.v1.Mode
+	(*Holder)(nil),                     // 61: lkactor.v1.Holder
+	(*MinHold)(nil),                    // 62: lkactor.v1.MinHold
+	(*WaitEdge)(nil),                   // 63: lkactor.v1.WaitEdge
+	(*Lock)(nil),                       // 64: lkactor.v1.Lock
+	(*Interval)(nil),                   // 65: lkactor.v1.Interval
+	(*Session)(nil),                    // 66: lkactor.v1.Session
+	(*Event)(nil),                      // 67: lkactor.v1.Event
+	(*SessionInfo)(nil),                // 68: lkactor.v1.SessionInfo
+	(*RevokeRequest)(nil),              // 69: lkactor.v1.RevokeRequest
+	(*RevokeSessionRequest)(nil),       // 70: lkactor.v1.RevokeSessionRequest
+	(*Error)(nil),                      // 71: lkactor.v1.Error
+	(*RevokeResponse)(nil),             // 72: lkactor.v1.RevokeResponse
+	(*RevokeSessionResponse)(nil),      // 73: lkactor.v1.RevokeSessionResponse
+	(*Waiter)(nil),                     // 74: lkactor.v1.Waiter
 }
 var file_lkactor_v1_lock_proto_depIdxs = []int32{
-	56,  // 0: lkactor.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
-	48,  // 1: lkactor.v1.OpenSessionRequest.metadata:type_name -> lkactor.v1.OpenSessionRequest.MetadataEntry
-	56,  // 2: lkactor.v1.KeepAliveRequest.ttl:type_name -> google.protobuf.Duration
-	57,  // 3: lkactor.v1.KeepAliveResponse.leases:type_name -> lkactor.v1.Lease
-	58,  // 4: lkactor.v1.KeepAliveResponse.last_status:type_name -> lkactor.v1.AcquireStatus
-	57,  // 5: lkactor.v1.CloseSessionResponse.leases:type_name -> lkactor.v1.Lease
-	59,  // 6: lkactor.v1.AcquireRequest.mode:type_name -> lkactor.v1.Mode
-	56,  // 7: lkactor.v1.AcquireRequest.ttl:type_name -> google.protobuf.Duration
-	56,  // 8: lkactor.v1.AcquireRequest.min_hold:type_name -> google.protobuf.Duration
-	56,  // 9: lkactor.v1.AcquireRequest.poll_timeout:type_name -> google.protobuf.Duration
-	56,  // 10: lkactor.v1.AcquireRequest.waited:type_name -> google.protobuf.Duration
-	58,  // 11: lkactor.v1.AcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
-	57,  // 12: lkactor.v1.AcquireResponse.lease:type_name -> lkactor.v1.Lease
-	60,  // 13: lkactor.v1.AcquireResponse.holders:type_name -> lkactor.v1.Holder
-	61,  // 14: lkactor.v1.AcquireResponse.min_hold:type_name -> lkactor.v1.MinHold
-	62,  // 15: lkactor.v1.AcquireResponse.cycle:type_name -> lkactor.v1.WaitEdge
-	58,  // 16: lkactor.v1.CancelAcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
-	56,  // 17: lkactor.v1.RenewRequest.ttl:type_name -> google.protobuf.Duration
-	57,  // 18: lkactor.v1.RenewResponse.lease:type_name -> lkactor.v1.Lease
-	63,  // 19: lkactor.v1.GetLockResponse.lock:type_name -> lkactor.v1.Lock
-	64,  // 20: lkactor.v1.GetLockResponse.timeline:type_name -> lkactor.v1.Interval
-	65,  // 21: lkactor.v1.GetSessionResponse.session:type_name -> lkactor.v1.Session
-	63,  // 22: lkactor.v1.GetSessionResponse.contended:type_name -> lkactor.v1.Lock
-	49,  // 23: lkactor.v1.GetSessionResponse.blocked:type_name -> lkactor.v1.GetSessionResponse.Blocked
-	63,  // 24: lkactor.v1.ListLocksResponse.locks:type_name -> lkactor.v1.Lock
-	0,   // 25: lkactor.v1.ListSessionsRequest.state:type_name -> lkactor.v1.ListSessionsRequest.State
-	65,  // 26: lkactor.v1.ListSessionsResponse.sessions:type_name -> lkactor.v1.Session
-	50,  // 27: lkactor.v1.GetWaitChainResponse.links:type_name -> lkactor.v1.GetWaitChainResponse.Link
-	56,  // 28: lkactor.v1.ListEventsRequest.poll_timeout:type_name -> google.protobuf.Duration
-	66,  // 29: lkactor.v1.ListEventsResponse.events:type_name -> lkactor.v1.Event
-	66,  // 30: lkactor.v1.ListProblemsResponse.deadlocks:type_name -> lkactor.v1.Event
-	66,  // 31: lkactor.v1.ListProblemsResponse.expiries:type_name -> lkactor.v1.Event
-	66,  // 32: lkactor.v1.ListProblemsResponse.rejected_writes:type_name -> lkactor.v1.Event
-	37,  // 33: lkactor.v1.ListProblemsResponse.refusing_leases:type_name -> lkactor.v1.RefusingLease
-	66,  // 34: lkactor.v1.ListProblemsResponse.revocations:type_name -> lkactor.v1.Event
-	67,  // 35: lkactor.v1.RefusingLease.session:type_name -> lkactor.v1.SessionInfo
-	56,  // 36: lkactor.v1.RefusingLease.held_for:type_name -> google.protobuf.Duration
-	56,  // 37: lkactor.v1.RefusingLease.refused_ago:type_name -> google.protobuf.Duration
-	51,  // 38: lkactor.v1.GetStatsResponse.totals:type_name -> lkactor.v1.GetStatsResponse.Totals
-	52,  // 39: lkactor.v1.GetStatsResponse.samples:type_name -> lkactor.v1.GetStatsResponse.Sample
-	56,  // 40: lkactor.v1.GetStatsResponse.sample_period:type_name -> google.protobuf.Duration
-	53,  // 41: lkactor.v1.GetStatsResponse.blockers:type_name -> lkactor.v1.GetStatsResponse.Blocker
-	53,  // 42: lkactor.v1.GetStatsResponse.roots:type_name -> lkactor.v1.GetStatsResponse.Blocker
-	54,  // 43: lkactor.v1.GetUserResponse.roles:type_name -> lkactor.v1.GetUserResponse.RolesEntry
-	56,  // 44: lkactor.v1.GetUserResponse.max_ttl:type_name -> google.protobuf.Duration
-	66,  // 45: lkactor.v1.WatchResponse.events:type_name -> lkactor.v1.Event
-	46,  // 46: lkactor.v1.BatchRequest.requests:type_name -> lkactor.v1.Request
-	55,  // 47: lkactor.v1.BatchResponse.items:type_name -> lkactor.v1.BatchResponse.Item
-	1,   // 48: lkactor.v1.Request.open_session:type_name -> lkactor.v1.OpenSessionRequest
-	3,   // 49: lkactor.v1.Request.keep_alive:type_name -> lkactor.v1.KeepAliveRequest
-	5,   // 50: lkactor.v1.Request.close_session:type_name -> lkactor.v1.CloseSessionRequest
-	7,   // 51: lkactor.v1.Request.acquire:type_name -> lkactor.v1.AcquireRequest
-	9,   // 52: lkactor.v1.Request.cancel_acquire:type_name -> lkactor.v1.CancelAcquireRequest
-	11,  // 53: lkactor.v1.Request.renew:type_name -> lkactor.v1.RenewRequest
-	13,  // 54: lkactor.v1.Request.release:type_name -> lkactor.v1.ReleaseRequest
-	17,  // 55: lkactor.v1.Request.write:type_name -> lkactor.v1.WriteRequest
-	19,  // 56: lkactor.v1.Request.delete:type_name -> lkactor.v1.DeleteRequest
-	68,  // 57: lkactor.v1.Request.revoke:type_name -> lkactor.v1.RevokeRequest
-	69,  // 58: lkactor.v1.Request.revoke_session:type_name -> lkactor.v1.RevokeSessionRequest
-	21,  // 59: lkactor.v1.Request.read:type_name -> lkactor.v1.ReadRequest
-	23,  // 60: lkactor.v1.Request.get_lock:type_name -> lkactor.v1.GetLockRequest
-	25,  // 61: lkactor.v1.Request.get_session:type_name -> lkactor.v1.GetSessionRequest
-	27,  // 62: lkactor.v1.Request.list_locks:type_name -> lkactor.v1.ListLocksRequest
-	29,  // 63: lkactor.v1.Request.list_sessions:type_name -> lkactor.v1.ListSessionsRequest
-	31,  // 64: lkactor.v1.Request.get_wait_chain:type_name -> lkactor.v1.GetWaitChainRequest
-	33,  // 65: lkactor.v1.Request.list_events:type_name -> lkactor.v1.ListEventsRequest
-	35,  // 66: lkactor.v1.Request.list_problems:type_name -> lkactor.v1.ListProblemsRequest
-	38,  // 67: lkactor.v1.Request.get_stats:type_name -> lkactor.v1.GetStatsRequest
-	15,  // 68: lkactor.v1.Request.mark_done:type_name -> lkactor.v1.MarkDoneRequest
-	70,  // 69: lkactor.v1.Response.error:type_name -> lkactor.v1.Error
-	2,   // 70: lkactor.v1.Response.open_session:type_name -> lkactor.v1.OpenSessionResponse
-	4,   // 71: lkactor.v1.Response.keep_alive:type_name -> lkactor.v1.KeepAliveResponse
-	6,   // 72: lkactor.v1.Response.close_session:type_name -> lkactor.v1.CloseSessionResponse
-	8,   // 73: lkactor.v1.Response.acquire:type_name -> lkactor.v1.AcquireResponse
-	10,  // 74: lkactor.v1.Response.cancel_acquire:type_name -> lkactor.v1.CancelAcquireResponse
-	12,  // 75: lkactor.v1.Response.renew:type_name -> lkactor.v1.RenewResponse
-	14,  // 76: lkactor.v1.Response.release:type_name -> lkactor.v1.ReleaseResponse
-	18,  // 77: lkactor.v1.Response.write:type_name -> lkactor.v1.WriteResponse
-	20,  // 78: lkactor.v1.Response.delete:type_name -> lkactor.v1.DeleteResponse
-	71,  // 79: lkactor.v1.Response.revoke:type_name -> lkactor.v1.RevokeResponse
-	72,  // 80: lkactor.v1.Response.revoke_session:type_name -> lkactor.v1.RevokeSessionResponse
-	22,  // 81: lkactor.v1.Response.read:type_name -> lkactor.v1.ReadResponse
-	24,  // 82: lkactor.v1.Response.get_lock:type_name -> lkactor.v1.GetLockResponse
-	26,  // 83: lkactor.v1.Response.get_session:type_name -> lkactor.v1.GetSessionResponse
-	28,  // 84: lkactor.v1.Response.list_locks:type_name -> lkactor.v1.ListLocksResponse
-	30,  // 85: lkactor.v1.Response.list_sessions:type_name -> lkactor.v1.ListSessionsResponse
-	32,  // 86: lkactor.v1.Response.get_wait_chain:type_name -> lkactor.v1.GetWaitChainResponse
-	34,  // 87: lkactor.v1.Response.list_events:type_name -> lkactor.v1.ListEventsResponse
-	36,  // 88: lkactor.v1.Response.list_problems:type_name -> lkactor.v1.ListProblemsResponse
-	39,  // 89: lkactor.v1.Response.get_stats:type_name -> lkactor.v1.GetStatsResponse
-	16,  // 90: lkactor.v1.Response.mark_done:type_name -> lkactor.v1.MarkDoneResponse
-	73,  // 91: lkactor.v1.GetSessionResponse.Blocked.waiter:type_name -> lkactor.v1.Waiter
-	67,  // 92: lkactor.v1.GetSessionResponse.Blocked.holder:type_name -> lkactor.v1.SessionInfo
-	73,  // 93: lkactor.v1.GetWaitChainResponse.Link.waiter:type_name -> lkactor.v1.Waiter
-	63,  // 94: lkactor.v1.GetWaitChainResponse.Link.lock:type_name -> lkactor.v1.Lock
-	56,  // 95: lkactor.v1.GetStatsResponse.Totals.longest_wait:type_name -> google.protobuf.Duration
-	56,  // 96: lkactor.v1.GetStatsResponse.Sample.mean_wait:type_name -> google.protobuf.Duration
-	56,  // 97: lkactor.v1.GetStatsResponse.Sample.max_wait:type_name -> google.protobuf.Duration
-	60,  // 98: lkactor.v1.GetStatsResponse.Blocker.holder:type_name -> lkactor.v1.Holder
-	56,  // 99: lkactor.v1.GetStatsResponse.Blocker.longest_wait:type_name -> google.protobuf.Duration
-	67,  // 100: lkactor.v1.GetStatsResponse.Blocker.chain_start:type_name -> lkactor.v1.SessionInfo
-	61,  // 101: lkactor.v1.GetStatsResponse.Blocker.min_hold:type_name -> lkactor.v1.MinHold
-	56,  // 102: lkactor.v1.GetStatsResponse.Blocker.longest_wait_behind:type_name -> google.protobuf.Duration
-	47,  // 103: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
-	1,   // 104: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
-	3,   // 105: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
-	5,   // 106: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
-	7,   // 107: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
-	9,   // 108: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
-	11,  // 109: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
-	13,  // 110: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
-	15,  // 111: lkactor.v1.LockService.MarkDone:input_type -> lkactor.v1.MarkDoneRequest
-	17,  // 112: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
-	19,  // 113: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
-	21,  // 114: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
-	23,  // 115: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
-	25,  // 116: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
-	27,  // 117: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
-	29,  // 118: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
-	31,  // 119: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
-	33,  // 120: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
-	35,  // 121: lkactor.v1.LockService.ListProblems:input_type -> lkactor.v1.ListProblemsRequest
-	38,  // 122: lkactor.v1.LockService.GetStats:input_type -> lkactor.v1.GetStatsRequest
-	40,  // 123: lkactor.v1.LockService.GetUser:input_type -> lkactor.v1.GetUserRequest
-	42,  // 124: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
-	44,  // 125: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
-	2,   // 126: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
-	4,   // 127: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
-	6,   // 128: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
-	8,   // 129: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
-	10,  // 130: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
-	12,  // 131: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
-	14,  // 132: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
-	16,  // 133: lkactor.v1.LockService.MarkDone:output_type -> lkactor.v1.MarkDoneResponse
-	18,  // 134: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
-	20,  // 135: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
-	22,  // 136: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
-	24,  // 137: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
-	26,  // 138: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
-	28,  // 139: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
-	30,  // 140: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
-	32,  // 141: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
-	34,  // 142: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
-	36,  // 143: lkactor.v1.LockService.ListProblems:output_type -> lkactor.v1.ListProblemsResponse
-	39,  // 144: lkactor.v1.LockService.GetStats:output_type -> lkactor.v1.GetStatsResponse
-	41,  // 145: lkactor.v1.LockService.GetUser:output_type -> lkactor.v1.GetUserResponse
-	43,  // 146: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
-	45,  // 147: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
-	126, // [126:148] is the sub-list for method output_type
-	104, // [104:126] is the sub-list for method input_type
-	104, // [104:104] is the sub-list for extension type_name
-	104, // [104:104] is the sub-list for extension extendee
-	0,   // [0:104] is the sub-list for field type_name
+	57,  // 0: lkactor.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
+	49,  // 1: lkactor.v1.OpenSessionRequest.metadata:type_name -> lkactor.v1.OpenSessionRequest.MetadataEntry
+	57,  // 2: lkactor.v1.KeepAliveRequest.ttl:type_name -> google.protobuf.Duration
+	58,  // 3: lkactor.v1.KeepAliveResponse.leases:type_name -> lkactor.v1.Lease
+	59,  // 4: lkactor.v1.KeepAliveResponse.last_status:type_name -> lkactor.v1.AcquireStatus
+	58,  // 5: lkactor.v1.CloseSessionResponse.leases:type_name -> lkactor.v1.Lease
+	60,  // 6: lkactor.v1.AcquireRequest.mode:type_name -> lkactor.v1.Mode
+	57,  // 7: lkactor.v1.AcquireRequest.ttl:type_name -> google.protobuf.Duration
+	57,  // 8: lkactor.v1.AcquireRequest.min_hold:type_name -> google.protobuf.Duration
+	57,  // 9: lkactor.v1.AcquireRequest.poll_timeout:type_name -> google.protobuf.Duration
+	57,  // 10: lkactor.v1.AcquireRequest.waited:type_name -> google.protobuf.Duration
+	8,   // 11: lkactor.v1.AcquireRequest.locks:type_name -> lkactor.v1.Claim
+	60,  // 12: lkactor.v1.Claim.mode:type_name -> lkactor.v1.Mode
+	57,  // 13: lkactor.v1.Claim.ttl:type_name -> google.protobuf.Duration
+	57,  // 14: lkactor.v1.Claim.min_hold:type_name -> google.protobuf.Duration
+	59,  // 15: lkactor.v1.AcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
+	58,  // 16: lkactor.v1.AcquireResponse.lease:type_name -> lkactor.v1.Lease
+	61,  // 17: lkactor.v1.AcquireResponse.holders:type_name -> lkactor.v1.Holder
+	62,  // 18: lkactor.v1.AcquireResponse.min_hold:type_name -> lkactor.v1.MinHold
+	63,  // 19: lkactor.v1.AcquireResponse.cycle:type_name -> lkactor.v1.WaitEdge
+	58,  // 20: lkactor.v1.AcquireResponse.leases:type_name -> lkactor.v1.Lease
+	59,  // 21: lkactor.v1.CancelAcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
+	57,  // 22: lkactor.v1.RenewRequest.ttl:type_name -> google.protobuf.Duration
+	58,  // 23: lkactor.v1.RenewResponse.lease:type_name -> lkactor.v1.Lease
+	64,  // 24: lkactor.v1.GetLockResponse.lock:type_name -> lkactor.v1.Lock
+	65,  // 25: lkactor.v1.GetLockResponse.timeline:type_name -> lkactor.v1.Interval
+	66,  // 26: lkactor.v1.GetSessionResponse.session:type_name -> lkactor.v1.Session
+	64,  // 27: lkactor.v1.GetSessionResponse.contended:type_name -> lkactor.v1.Lock
+	50,  // 28: lkactor.v1.GetSessionResponse.blocked:type_name -> lkactor.v1.GetSessionResponse.Blocked
+	64,  // 29: lkactor.v1.ListLocksResponse.locks:type_name -> lkactor.v1.Lock
+	0,   // 30: lkactor.v1.ListSessionsRequest.state:type_name -> lkactor.v1.ListSessionsRequest.State
+	66,  // 31: lkactor.v1.ListSessionsResponse.sessions:type_name -> lkactor.v1.Session
+	51,  // 32: lkactor.v1.GetWaitChainResponse.links:type_name -> lkactor.v1.GetWaitChainResponse.Link
+	57,  // 33: lkactor.v1.ListEventsRequest.poll_timeout:type_name -> google.protobuf.Duration
+	67,  // 34: lkactor.v1.ListEventsResponse.events:type_name -> lkactor.v1.Event
+	67,  // 35: lkactor.v1.ListProblemsResponse.deadlocks:type_name -> lkactor.v1.Event
+	67,  // 36: lkactor.v1.ListProblemsResponse.expiries:type_name -> lkactor.v1.Event
+	67,  // 37: lkactor.v1.ListProblemsResponse.rejected_writes:type_name -> lkactor.v1.Event
+	38,  // 38: lkactor.v1.ListProblemsResponse.refusing_leases:type_name -> lkactor.v1.RefusingLease
+	67,  // 39: lkactor.v1.ListProblemsResponse.revocations:type_name -> lkactor.v1.Event
+	68,  // 40: lkactor.v1.RefusingLease.session:type_name -> lkactor.v1.SessionInfo
+	57,  // 41: lkactor.v1.RefusingLease.held_for:type_name -> google.protobuf.Duration
+	57,  // 42: lkactor.v1.RefusingLease.refused_ago:type_name -> google.protobuf.Duration
+	52,  // 43: lkactor.v1.GetStatsResponse.totals:type_name -> lkactor.v1.GetStatsResponse.Totals
+	53,  // 44: lkactor.v1.GetStatsResponse.samples:type_name -> lkactor.v1.GetStatsResponse.Sample
+	57,  // 45: lkactor.v1.GetStatsResponse.sample_period:type_name -> google.protobuf.Duration
+	54,  // 46: lkactor.v1.GetStatsResponse.blockers:type_name -> lkactor.v1.GetStatsResponse.Blocker
+	54,  // 47: lkactor.v1.GetStatsResponse.roots:type_name -> lkactor.v1.GetStatsResponse.Blocker
+	55,  // 48: lkactor.v1.GetUserResponse.roles:type_name -> lkactor.v1.GetUserResponse.RolesEntry
+	57,  // 49: lkactor.v1.GetUserResponse.max_ttl:type_name -> google.protobuf.Duration
+	67,  // 50: lkactor.v1.WatchResponse.events:type_name -> lkactor.v1.Event
+	47,  // 51: lkactor.v1.BatchRequest.requests:type_name -> lkactor.v1.Request
+	56,  // 52: lkactor.v1.BatchResponse.items:type_name -> lkactor.v1.BatchResponse.Item
+	1,   // 53: lkactor.v1.Request.open_session:type_name -> lkactor.v1.OpenSessionRequest
+	3,   // 54: lkactor.v1.Request.keep_alive:type_name -> lkactor.v1.KeepAliveRequest
+	5,   // 55: lkactor.v1.Request.close_session:type_name -> lkactor.v1.CloseSessionRequest
+	7,   // 56: lkactor.v1.Request.acquire:type_name -> lkactor.v1.AcquireRequest
+	10,  // 57: lkactor.v1.Request.cancel_acquire:type_name -> lkactor.v1.CancelAcquireRequest
+	12,  // 58: lkactor.v1.Request.renew:type_name -> lkactor.v1.RenewRequest
+	14,  // 59: lkactor.v1.Request.release:type_name -> lkactor.v1.ReleaseRequest
+	18,  // 60: lkactor.v1.Request.write:type_name -> lkactor.v1.WriteRequest
+	20,  // 61: lkactor.v1.Request.delete:type_name -> lkactor.v1.DeleteRequest
+	69,  // 62: lkactor.v1.Request.revoke:type_name -> lkactor.v1.RevokeRequest
+	70,  // 63: lkactor.v1.Request.revoke_session:type_name -> lkactor.v1.RevokeSessionRequest
+	22,  // 64: lkactor.v1.Request.read:type_name -> lkactor.v1.ReadRequest
+	24,  // 65: lkactor.v1.Request.get_lock:type_name -> lkactor.v1.GetLockRequest
+	26,  // 66: lkactor.v1.Request.get_session:type_name -> lkactor.v1.GetSessionRequest
+	28,  // 67: lkactor.v1.Request.list_locks:type_name -> lkactor.v1.ListLocksRequest
+	30,  // 68: lkactor.v1.Request.list_sessions:type_name -> lkactor.v1.ListSessionsRequest
+	32,  // 69: lkactor.v1.Request.get_wait_chain:type_name -> lkactor.v1.GetWaitChainRequest
+	34,  // 70: lkactor.v1.Request.list_events:type_name -> lkactor.v1.ListEventsRequest
+	36,  // 71: lkactor.v1.Request.list_problems:type_name -> lkactor.v1.ListProblemsRequest
+	39,  // 72: lkactor.v1.Request.get_stats:type_name -> lkactor.v1.GetStatsRequest
+	16,  // 73: lkactor.v1.Request.mark_done:type_name -> lkactor.v1.MarkDoneRequest
+	71,  // 74: lkactor.v1.Response.error:type_name -> lkactor.v1.Error
+	2,   // 75: lkactor.v1.Response.open_session:type_name -> lkactor.v1.OpenSessionResponse
+	4,   // 76: lkactor.v1.Response.keep_alive:type_name -> lkactor.v1.KeepAliveResponse
+	6,   // 77: lkactor.v1.Response.close_session:type_name -> lkactor.v1.CloseSessionResponse
+	9,   // 78: lkactor.v1.Response.acquire:type_name -> lkactor.v1.AcquireResponse
+	11,  // 79: lkactor.v1.Response.cancel_acquire:type_name -> lkactor.v1.CancelAcquireResponse
+	13,  // 80: lkactor.v1.Response.renew:type_name -> lkactor.v1.RenewResponse
+	15,  // 81: lkactor.v1.Response.release:type_name -> lkactor.v1.ReleaseResponse
+	19,  // 82: lkactor.v1.Response.write:type_name -> lkactor.v1.WriteResponse
+	21,  // 83: lkactor.v1.Response.delete:type_name -> lkactor.v1.DeleteResponse
+	72,  // 84: lkactor.v1.Response.revoke:type_name -> lkactor.v1.RevokeResponse
+	73,  // 85: lkactor.v1.Response.revoke_session:type_name -> lkactor.v1.RevokeSessionResponse
+	23,  // 86: lkactor.v1.Response.read:type_name -> lkactor.v1.ReadResponse
+	25,  // 87: lkactor.v1.Response.get_lock:type_name -> lkactor.v1.GetLockResponse
+	27,  // 88: lkactor.v1.Response.get_session:type_name -> lkactor.v1.GetSessionResponse
+	29,  // 89: lkactor.v1.Response.list_locks:type_name -> lkactor.v1.ListLocksResponse
+	31,  // 90: lkactor.v1.Response.list_sessions:type_name -> lkactor.v1.ListSessionsResponse
+	33,  // 91: lkactor.v1.Response.get_wait_chain:type_name -> lkactor.v1.GetWaitChainResponse
+	35,  // 92: lkactor.v1.Response.list_events:type_name -> lkactor.v1.ListEventsResponse
+	37,  // 93: lkactor.v1.Response.list_problems:type_name -> lkactor.v1.ListProblemsResponse
+	40,  // 94: lkactor.v1.Response.get_stats:type_name -> lkactor.v1.GetStatsResponse
+	17,  // 95: lkactor.v1.Response.mark_done:type_name -> lkactor.v1.MarkDoneResponse
+	74,  // 96: lkactor.v1.GetSessionResponse.Blocked.waiter:type_name -> lkactor.v1.Waiter
+	68,  // 97: lkactor.v1.GetSessionResponse.Blocked.holder:type_name -> lkactor.v1.SessionInfo
+	74,  // 98: lkactor.v1.GetWaitChainResponse.Link.waiter:type_name -> lkactor.v1.Waiter
+	64,  // 99: lkactor.v1.GetWaitChainResponse.Link.lock:type_name -> lkactor.v1.Lock
+	57,  // 100: lkactor.v1.GetStatsResponse.Totals.longest_wait:type_name -> google.protobuf.Duration
+	57,  // 101: lkactor.v1.GetStatsResponse.Sample.mean_wait:type_name -> google.protobuf.Duration
+	57,  // 102: lkactor.v1.GetStatsResponse.Sample.max_wait:type_name -> google.protobuf.Duration
+	61,  // 103: lkactor.v1.GetStatsResponse.Blocker.holder:type_name -> lkactor.v1.Holder
+	57,  // 104: lkactor.v1.GetStatsResponse.Blocker.longest_wait:type_name -> google.protobuf.Duration
+	68,  // 105: lkactor.v1.GetStatsResponse.Blocker.chain_start:type_name -> lkactor.v1.SessionInfo
+	62,  // 106: lkactor.v1.GetStatsResponse.Blocker.min_hold:type_name -> lkactor.v1.MinHold
+	57,  // 107: lkactor.v1.GetStatsResponse.Blocker.longest_wait_behind:type_name -> google.protobuf.Duration
+	48,  // 108: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
+	1,   // 109: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
+	3,   // 110: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
+	5,   // 111: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
+	7,   // 112: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
+	10,  // 113: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
+	12,  // 114: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
+	14,  // 115: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
+	16,  // 116: lkactor.v1.LockService.MarkDone:input_type -> lkactor.v1.MarkDoneRequest
+	18,  // 117: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
+	20,  // 118: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
+	22,  // 119: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
+	24,  // 120: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
+	26,  // 121: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
+	28,  // 122: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
+	30,  // 123: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
+	32,  // 124: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
+	34,  // 125: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
+	36,  // 126: lkactor.v1.LockService.ListProblems:input_type -> lkactor.v1.ListProblemsRequest
+	39,  // 127: lkactor.v1.LockService.GetStats:input_type -> lkactor.v1.GetStatsRequest
+	41,  // 128: lkactor.v1.LockService.GetUser:input_type -> lkactor.v1.GetUserRequest
+	43,  // 129: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
+	45,  // 130: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
+	2,   // 131: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
+	4,   // 132: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
+	6,   // 133: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
+	9,   // 134: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
+	11,  // 135: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
+	13,  // 136: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
+	15,  // 137: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
+	17,  // 138: lkactor.v1.LockService.MarkDone:output_type -> lkactor.v1.MarkDoneResponse
+	19,  // 139: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
+	21,  // 140: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
+	23,  // 141: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
+	25,  // 142: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
+	27,  // 143: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
+	29,  // 144: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
+	31,  // 145: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
+	33,  // 146: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
+	35,  // 147: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
+	37,  // 148: lkactor.v1.LockService.ListProblems:output_type -> lkactor.v1.ListProblemsResponse
+	40,  // 149: lkactor.v1.LockService.GetStats:output_type -> lkactor.v1.GetStatsResponse
+	42,  // 150: lkactor.v1.LockService.GetUser:output_type -> lkactor.v1.GetUserResponse
+	44,  // 151: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
+	46,  // 152: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
+	131, // [131:153] is the sub-list for method output_type
+	109, // [109:131] is the sub-list for method input_type
+	109, // [109:109] is the sub-list for extension type_name
+	109, // [109:109] is the sub-list for extension extendee
+	0,   // [0:109] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_lock_proto_init() }
@@ -4783,10 +4945,10 @@ func file_lkactor_v1_lock_proto_init() {
 	}
 	file_lkactor_v1_admin_proto_init()
 	file_lkactor_v1_types_proto_init()
-	file_lkactor_v1_lock_proto_msgTypes[21].OneofWrappers = []any{}
-	file_lkactor_v1_lock_proto_msgTypes[32].OneofWrappers = []any{}
-	file_lkactor_v1_lock_proto_msgTypes[41].OneofWrappers = []any{}
-	file_lkactor_v1_lock_proto_msgTypes[45].OneofWrappers = []any{
+	file_lkactor_v1_lock_proto_msgTypes[22].OneofWrappers = []any{}
+	file_lkactor_v1_lock_proto_msgTypes[33].OneofWrappers = []any{}
+	file_lkactor_v1_lock_proto_msgTypes[42].OneofWrappers = []any{}
+	file_lkactor_v1_lock_proto_msgTypes[46].OneofWrappers = []any{
 		(*Request_OpenSession)(nil),
 		(*Request_KeepAlive)(nil),
 		(*Request_CloseSession)(nil),
@@ -4809,7 +4971,7 @@ func file_lkactor_v1_lock_proto_init() {
 		(*Request_GetStats)(nil),
 		(*Request_MarkDone)(nil),
 	}
-	file_lkactor_v1_lock_proto_msgTypes[46].OneofWrappers = []any{
+	file_lkactor_v1_lock_proto_msgTypes[47].OneofWrappers = []any{
 		(*Response_Error)(nil),
 		(*Response_OpenSession)(nil),
 		(*Response_KeepAlive)(nil),
@@ -4839,7 +5001,7 @@ func file_lkactor_v1_lock_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lkactor_v1_lock_proto_rawDesc), len(file_lkactor_v1_lock_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   55,
+			NumMessages:   56,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -370,8 +370,10 @@ type EngineState struct {
 	LockCount    uint64 `protobuf:"varint,9,opt,name=lock_count,json=lockCount,proto3" json:"lock_count,omitempty"`
 	// The highest floor that a Command or a restore has set. Drops can raise token_floor above it.
 	ConfiguredTokenFloor int64 `protobuf:"varint,10,opt,name=configured_token_floor,json=configuredTokenFloor,proto3" json:"configured_token_floor,omitempty"`
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	// The last arrival number (N15).
+	LastNumber    uint64 `protobuf:"varint,11,opt,name=last_number,json=lastNumber,proto3" json:"last_number,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *EngineState) Reset() {
@@ -474,18 +476,33 @@ func (x *EngineState) GetConfiguredTokenFloor() int64 {
 	return 0
 }
 
+func (x *EngineState) GetLastNumber() uint64 {
+	if x != nil {
+		return x.LastNumber
+	}
+	return 0
+}
+
 // SessionState is a session without its leases, which are stored with their locks.
 type SessionState struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Info          *SessionInfo           `protobuf:"bytes,1,opt,name=info,proto3" json:"info,omitempty"`
-	Ttl           int64                  `protobuf:"varint,2,opt,name=ttl,proto3" json:"ttl,omitempty"`
-	Deadline      int64                  `protobuf:"varint,3,opt,name=deadline,proto3" json:"deadline,omitempty"`
-	LastSeq       uint64                 `protobuf:"varint,4,opt,name=last_seq,json=lastSeq,proto3" json:"last_seq,omitempty"`
-	LastStatus    AcquireStatus          `protobuf:"varint,5,opt,name=last_status,json=lastStatus,proto3,enum=lkactor.v1.AcquireStatus" json:"last_status,omitempty"`
-	LastLock      string                 `protobuf:"bytes,6,opt,name=last_lock,json=lastLock,proto3" json:"last_lock,omitempty"`
-	LastOptions   *AcquireOptions        `protobuf:"bytes,7,opt,name=last_options,json=lastOptions,proto3" json:"last_options,omitempty"`
-	LastToken     int64                  `protobuf:"varint,8,opt,name=last_token,json=lastToken,proto3" json:"last_token,omitempty"`
-	LastCycle     []*WaitEdge            `protobuf:"bytes,9,rep,name=last_cycle,json=lastCycle,proto3" json:"last_cycle,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Info       *SessionInfo           `protobuf:"bytes,1,opt,name=info,proto3" json:"info,omitempty"`
+	Ttl        int64                  `protobuf:"varint,2,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	Deadline   int64                  `protobuf:"varint,3,opt,name=deadline,proto3" json:"deadline,omitempty"`
+	LastSeq    uint64                 `protobuf:"varint,4,opt,name=last_seq,json=lastSeq,proto3" json:"last_seq,omitempty"`
+	LastStatus AcquireStatus          `protobuf:"varint,5,opt,name=last_status,json=lastStatus,proto3,enum=lkactor.v1.AcquireStatus" json:"last_status,omitempty"`
+	// The lock that last_status is about.
+	LastLock  string      `protobuf:"bytes,6,opt,name=last_lock,json=lastLock,proto3" json:"last_lock,omitempty"`
+	LastCycle []*WaitEdge `protobuf:"bytes,9,rep,name=last_cycle,json=lastCycle,proto3" json:"last_cycle,omitempty"`
+	// In the order in which they are granted.
+	LastClaims []*SessionState_Claim `protobuf:"bytes,10,rep,name=last_claims,json=lastClaims,proto3" json:"last_claims,omitempty"`
+	// The tokens of the first claims, as far as they have been granted.
+	LastTokens []int64 `protobuf:"varint,11,rep,packed,name=last_tokens,json=lastTokens,proto3" json:"last_tokens,omitempty"`
+	// The arrival of the last acquire, and its progress as a set (N15).
+	LastNumber    uint64 `protobuf:"varint,12,opt,name=last_number,json=lastNumber,proto3" json:"last_number,omitempty"`
+	LastSince     int64  `protobuf:"varint,13,opt,name=last_since,json=lastSince,proto3" json:"last_since,omitempty"`
+	LastKeeps     bool   `protobuf:"varint,14,opt,name=last_keeps,json=lastKeeps,proto3" json:"last_keeps,omitempty"`
+	LastMoves     uint32 `protobuf:"varint,15,opt,name=last_moves,json=lastMoves,proto3" json:"last_moves,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -562,25 +579,53 @@ func (x *SessionState) GetLastLock() string {
 	return ""
 }
 
-func (x *SessionState) GetLastOptions() *AcquireOptions {
-	if x != nil {
-		return x.LastOptions
-	}
-	return nil
-}
-
-func (x *SessionState) GetLastToken() int64 {
-	if x != nil {
-		return x.LastToken
-	}
-	return 0
-}
-
 func (x *SessionState) GetLastCycle() []*WaitEdge {
 	if x != nil {
 		return x.LastCycle
 	}
 	return nil
+}
+
+func (x *SessionState) GetLastClaims() []*SessionState_Claim {
+	if x != nil {
+		return x.LastClaims
+	}
+	return nil
+}
+
+func (x *SessionState) GetLastTokens() []int64 {
+	if x != nil {
+		return x.LastTokens
+	}
+	return nil
+}
+
+func (x *SessionState) GetLastNumber() uint64 {
+	if x != nil {
+		return x.LastNumber
+	}
+	return 0
+}
+
+func (x *SessionState) GetLastSince() int64 {
+	if x != nil {
+		return x.LastSince
+	}
+	return 0
+}
+
+func (x *SessionState) GetLastKeeps() bool {
+	if x != nil {
+		return x.LastKeeps
+	}
+	return false
+}
+
+func (x *SessionState) GetLastMoves() uint32 {
+	if x != nil {
+		return x.LastMoves
+	}
+	return 0
 }
 
 // AcquireOptions are the normalized options of an AcquireRequest.
@@ -692,7 +737,7 @@ type LockState struct {
 	AcceptedToken int64                  `protobuf:"varint,3,opt,name=accepted_token,json=acceptedToken,proto3" json:"accepted_token,omitempty"`
 	Values        map[string]string      `protobuf:"bytes,4,rep,name=values,proto3" json:"values,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The leases in token order, then the queue.
-	Claims  []*LockState_Claim `protobuf:"bytes,5,rep,name=claims,proto3" json:"claims,omitempty"`
+	Entries []*LockState_Entry `protobuf:"bytes,5,rep,name=entries,proto3" json:"entries,omitempty"`
 	MinHold *LockState_MinHold `protobuf:"bytes,6,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
 	// When the lock was last used. Idle locks are dropped in this order (E4).
 	LastUsed int64 `protobuf:"varint,7,opt,name=last_used,json=lastUsed,proto3" json:"last_used,omitempty"`
@@ -761,9 +806,9 @@ func (x *LockState) GetValues() map[string]string {
 	return nil
 }
 
-func (x *LockState) GetClaims() []*LockState_Claim {
+func (x *LockState) GetEntries() []*LockState_Entry {
 	if x != nil {
-		return x.Claims
+		return x.Entries
 	}
 	return nil
 }
@@ -889,38 +934,28 @@ func (x *Command_DropLocks) GetLocks() []string {
 	return nil
 }
 
-// Claim is a lease, or a queued request if its token is 0.
-type LockState_Claim struct {
-	state     protoimpl.MessageState `protogen:"open.v1"`
-	SessionId string                 `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
-	Options   *AcquireOptions        `protobuf:"bytes,2,opt,name=options,proto3" json:"options,omitempty"`
-	Token     int64                  `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`
-	// When the lease was granted or the request was queued.
-	Since int64 `protobuf:"varint,4,opt,name=since,proto3" json:"since,omitempty"`
-	// The lease's own deadline, or the largest int64 if it has none.
-	Deadline int64  `protobuf:"varint,5,opt,name=deadline,proto3" json:"deadline,omitempty"`
-	Revoked  bool   `protobuf:"varint,6,opt,name=revoked,proto3" json:"revoked,omitempty"`
-	Slot     uint32 `protobuf:"varint,7,opt,name=slot,proto3" json:"slot,omitempty"`
-	// For a queued request: how long its job had waited before since (N15).
-	Waited        int64 `protobuf:"varint,8,opt,name=waited,proto3" json:"waited,omitempty"`
+type SessionState_Claim struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Lock          string                 `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`
+	Options       *AcquireOptions        `protobuf:"bytes,2,opt,name=options,proto3" json:"options,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *LockState_Claim) Reset() {
-	*x = LockState_Claim{}
+func (x *SessionState_Claim) Reset() {
+	*x = SessionState_Claim{}
 	mi := &file_lkactor_v1_log_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *LockState_Claim) String() string {
+func (x *SessionState_Claim) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*LockState_Claim) ProtoMessage() {}
+func (*SessionState_Claim) ProtoMessage() {}
 
-func (x *LockState_Claim) ProtoReflect() protoreflect.Message {
+func (x *SessionState_Claim) ProtoReflect() protoreflect.Message {
 	mi := &file_lkactor_v1_log_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -932,63 +967,133 @@ func (x *LockState_Claim) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use LockState_Claim.ProtoReflect.Descriptor instead.
-func (*LockState_Claim) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_log_proto_rawDescGZIP(), []int{6, 0}
+// Deprecated: Use SessionState_Claim.ProtoReflect.Descriptor instead.
+func (*SessionState_Claim) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_log_proto_rawDescGZIP(), []int{4, 0}
 }
 
-func (x *LockState_Claim) GetSessionId() string {
+func (x *SessionState_Claim) GetLock() string {
 	if x != nil {
-		return x.SessionId
+		return x.Lock
 	}
 	return ""
 }
 
-func (x *LockState_Claim) GetOptions() *AcquireOptions {
+func (x *SessionState_Claim) GetOptions() *AcquireOptions {
 	if x != nil {
 		return x.Options
 	}
 	return nil
 }
 
-func (x *LockState_Claim) GetToken() int64 {
+// Entry is a lease, or a queued request if its token is 0.
+type LockState_Entry struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	SessionId string                 `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	Options   *AcquireOptions        `protobuf:"bytes,2,opt,name=options,proto3" json:"options,omitempty"`
+	Token     int64                  `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`
+	// When the lease was granted or the wait began.
+	Since int64 `protobuf:"varint,4,opt,name=since,proto3" json:"since,omitempty"`
+	// The lease's own deadline, or the largest int64 if it has none.
+	Deadline int64  `protobuf:"varint,5,opt,name=deadline,proto3" json:"deadline,omitempty"`
+	Revoked  bool   `protobuf:"varint,6,opt,name=revoked,proto3" json:"revoked,omitempty"`
+	Slot     uint32 `protobuf:"varint,7,opt,name=slot,proto3" json:"slot,omitempty"`
+	// These are set for a queued request only (N15).
+	Number        uint64 `protobuf:"varint,9,opt,name=number,proto3" json:"number,omitempty"`
+	SetSize       uint32 `protobuf:"varint,10,opt,name=set_size,json=setSize,proto3" json:"set_size,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LockState_Entry) Reset() {
+	*x = LockState_Entry{}
+	mi := &file_lkactor_v1_log_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LockState_Entry) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LockState_Entry) ProtoMessage() {}
+
+func (x *LockState_Entry) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_log_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LockState_Entry.ProtoReflect.Descriptor instead.
+func (*LockState_Entry) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_log_proto_rawDescGZIP(), []int{6, 0}
+}
+
+func (x *LockState_Entry) GetSessionId() string {
+	if x != nil {
+		return x.SessionId
+	}
+	return ""
+}
+
+func (x *LockState_Entry) GetOptions() *AcquireOptions {
+	if x != nil {
+		return x.Options
+	}
+	return nil
+}
+
+func (x *LockState_Entry) GetToken() int64 {
 	if x != nil {
 		return x.Token
 	}
 	return 0
 }
 
-func (x *LockState_Claim) GetSince() int64 {
+func (x *LockState_Entry) GetSince() int64 {
 	if x != nil {
 		return x.Since
 	}
 	return 0
 }
 
-func (x *LockState_Claim) GetDeadline() int64 {
+func (x *LockState_Entry) GetDeadline() int64 {
 	if x != nil {
 		return x.Deadline
 	}
 	return 0
 }
 
-func (x *LockState_Claim) GetRevoked() bool {
+func (x *LockState_Entry) GetRevoked() bool {
 	if x != nil {
 		return x.Revoked
 	}
 	return false
 }
 
-func (x *LockState_Claim) GetSlot() uint32 {
+func (x *LockState_Entry) GetSlot() uint32 {
 	if x != nil {
 		return x.Slot
 	}
 	return 0
 }
 
-func (x *LockState_Claim) GetWaited() int64 {
+func (x *LockState_Entry) GetNumber() uint64 {
 	if x != nil {
-		return x.Waited
+		return x.Number
+	}
+	return 0
+}
+
+func (x *LockState_Entry) GetSetSize() uint32 {
+	if x != nil {
+		return x.SetSize
 	}
 	return 0
 }
@@ -1004,7 +1109,7 @@ type LockState_MinHold struct {
 
 func (x *LockState_MinHold) Reset() {
 	*x = LockState_MinHold{}
-	mi := &file_lkactor_v1_log_proto_msgTypes[10]
+	mi := &file_lkactor_v1_log_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1016,7 +1121,7 @@ func (x *LockState_MinHold) String() string {
 func (*LockState_MinHold) ProtoMessage() {}
 
 func (x *LockState_MinHold) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_log_proto_msgTypes[10]
+	mi := &file_lkactor_v1_log_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1086,7 +1191,7 @@ const file_lkactor_v1_log_proto_rawDesc = "" +
 	"\x06engine\x18\x01 \x01(\v2\x17.lkactor.v1.EngineStateH\x00R\x06engine\x124\n" +
 	"\asession\x18\x02 \x01(\v2\x18.lkactor.v1.SessionStateH\x00R\asession\x12+\n" +
 	"\x04lock\x18\x03 \x01(\v2\x15.lkactor.v1.LockStateH\x00R\x04lockB\x06\n" +
-	"\x04kind\"\xe8\x02\n" +
+	"\x04kind\"\x89\x03\n" +
 	"\vEngineState\x12'\n" +
 	"\x0fcluster_version\x18\x01 \x01(\rR\x0eclusterVersion\x12\x12\n" +
 	"\x04time\x18\x02 \x01(\x03R\x04time\x120\n" +
@@ -1100,7 +1205,9 @@ const file_lkactor_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"lock_count\x18\t \x01(\x04R\tlockCount\x124\n" +
 	"\x16configured_token_floor\x18\n" +
-	" \x01(\x03R\x14configuredTokenFloor\"\xf0\x02\n" +
+	" \x01(\x03R\x14configuredTokenFloor\x12\x1f\n" +
+	"\vlast_number\x18\v \x01(\x04R\n" +
+	"lastNumber\"\xd1\x04\n" +
 	"\fSessionState\x12+\n" +
 	"\x04info\x18\x01 \x01(\v2\x17.lkactor.v1.SessionInfoR\x04info\x12\x10\n" +
 	"\x03ttl\x18\x02 \x01(\x03R\x03ttl\x12\x1a\n" +
@@ -1108,12 +1215,25 @@ const file_lkactor_v1_log_proto_rawDesc = "" +
 	"\blast_seq\x18\x04 \x01(\x04R\alastSeq\x12:\n" +
 	"\vlast_status\x18\x05 \x01(\x0e2\x19.lkactor.v1.AcquireStatusR\n" +
 	"lastStatus\x12\x1b\n" +
-	"\tlast_lock\x18\x06 \x01(\tR\blastLock\x12=\n" +
-	"\flast_options\x18\a \x01(\v2\x1a.lkactor.v1.AcquireOptionsR\vlastOptions\x12\x1d\n" +
+	"\tlast_lock\x18\x06 \x01(\tR\blastLock\x123\n" +
 	"\n" +
-	"last_token\x18\b \x01(\x03R\tlastToken\x123\n" +
+	"last_cycle\x18\t \x03(\v2\x14.lkactor.v1.WaitEdgeR\tlastCycle\x12?\n" +
+	"\vlast_claims\x18\n" +
+	" \x03(\v2\x1e.lkactor.v1.SessionState.ClaimR\n" +
+	"lastClaims\x12\x1f\n" +
+	"\vlast_tokens\x18\v \x03(\x03R\n" +
+	"lastTokens\x12\x1f\n" +
+	"\vlast_number\x18\f \x01(\x04R\n" +
+	"lastNumber\x12\x1d\n" +
 	"\n" +
-	"last_cycle\x18\t \x03(\v2\x14.lkactor.v1.WaitEdgeR\tlastCycle\"\xdb\x01\n" +
+	"last_since\x18\r \x01(\x03R\tlastSince\x12\x1d\n" +
+	"\n" +
+	"last_keeps\x18\x0e \x01(\bR\tlastKeeps\x12\x1d\n" +
+	"\n" +
+	"last_moves\x18\x0f \x01(\rR\tlastMoves\x1aQ\n" +
+	"\x05Claim\x12\x12\n" +
+	"\x04lock\x18\x01 \x01(\tR\x04lock\x124\n" +
+	"\aoptions\x18\x02 \x01(\v2\x1a.lkactor.v1.AcquireOptionsR\aoptionsJ\x04\b\a\x10\bJ\x04\b\b\x10\t\"\xdb\x01\n" +
 	"\x0eAcquireOptions\x12$\n" +
 	"\x04mode\x18\x01 \x01(\x0e2\x10.lkactor.v1.ModeR\x04mode\x12\x10\n" +
 	"\x03ttl\x18\x02 \x01(\x03R\x03ttl\x12\x17\n" +
@@ -1122,18 +1242,18 @@ const file_lkactor_v1_log_proto_rawDesc = "" +
 	"\bmin_hold\x18\x05 \x01(\x03R\aminHold\x12\x14\n" +
 	"\x05limit\x18\x06 \x01(\rR\x05limit\x12\x16\n" +
 	"\x06latest\x18\a \x01(\x03R\x06latest\x12\x12\n" +
-	"\x04once\x18\b \x01(\tR\x04once\"\xe1\x05\n" +
+	"\x04once\x18\b \x01(\tR\x04once\"\x84\x06\n" +
 	"\tLockState\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
 	"last_token\x18\x02 \x01(\x03R\tlastToken\x12%\n" +
 	"\x0eaccepted_token\x18\x03 \x01(\x03R\racceptedToken\x129\n" +
-	"\x06values\x18\x04 \x03(\v2!.lkactor.v1.LockState.ValuesEntryR\x06values\x123\n" +
-	"\x06claims\x18\x05 \x03(\v2\x1b.lkactor.v1.LockState.ClaimR\x06claims\x128\n" +
+	"\x06values\x18\x04 \x03(\v2!.lkactor.v1.LockState.ValuesEntryR\x06values\x125\n" +
+	"\aentries\x18\x05 \x03(\v2\x1b.lkactor.v1.LockState.EntryR\aentries\x128\n" +
 	"\bmin_hold\x18\x06 \x01(\v2\x1d.lkactor.v1.LockState.MinHoldR\aminHold\x12\x1b\n" +
 	"\tlast_used\x18\a \x01(\x03R\blastUsed\x12\x1b\n" +
-	"\tstored_by\x18\b \x01(\tR\bstoredBy\x1a\xea\x01\n" +
-	"\x05Claim\x12\x1d\n" +
+	"\tstored_by\x18\b \x01(\tR\bstoredBy\x1a\x8b\x02\n" +
+	"\x05Entry\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x124\n" +
 	"\aoptions\x18\x02 \x01(\v2\x1a.lkactor.v1.AcquireOptionsR\aoptions\x12\x14\n" +
@@ -1142,7 +1262,9 @@ const file_lkactor_v1_log_proto_rawDesc = "" +
 	"\bdeadline\x18\x05 \x01(\x03R\bdeadline\x12\x18\n" +
 	"\arevoked\x18\x06 \x01(\bR\arevoked\x12\x12\n" +
 	"\x04slot\x18\a \x01(\rR\x04slot\x12\x16\n" +
-	"\x06waited\x18\b \x01(\x03R\x06waited\x1an\n" +
+	"\x06number\x18\t \x01(\x04R\x06number\x12\x19\n" +
+	"\bset_size\x18\n" +
+	" \x01(\rR\asetSizeJ\x04\b\b\x10\t\x1an\n" +
 	"\aMinHold\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x03R\x05token\x12\x1a\n" +
@@ -1163,7 +1285,7 @@ func file_lkactor_v1_log_proto_rawDescGZIP() []byte {
 	return file_lkactor_v1_log_proto_rawDescData
 }
 
-var file_lkactor_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_lkactor_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_lkactor_v1_log_proto_goTypes = []any{
 	(*Command)(nil),               // 0: lkactor.v1.Command
 	(*Proposal)(nil),              // 1: lkactor.v1.Proposal
@@ -1174,41 +1296,43 @@ var file_lkactor_v1_log_proto_goTypes = []any{
 	(*LockState)(nil),             // 6: lkactor.v1.LockState
 	(*Command_Tick)(nil),          // 7: lkactor.v1.Command.Tick
 	(*Command_DropLocks)(nil),     // 8: lkactor.v1.Command.DropLocks
-	(*LockState_Claim)(nil),       // 9: lkactor.v1.LockState.Claim
-	(*LockState_MinHold)(nil),     // 10: lkactor.v1.LockState.MinHold
-	nil,                           // 11: lkactor.v1.LockState.ValuesEntry
-	(*Request)(nil),               // 12: lkactor.v1.Request
-	(*timestamppb.Timestamp)(nil), // 13: google.protobuf.Timestamp
-	(*SessionInfo)(nil),           // 14: lkactor.v1.SessionInfo
-	(AcquireStatus)(0),            // 15: lkactor.v1.AcquireStatus
-	(*WaitEdge)(nil),              // 16: lkactor.v1.WaitEdge
-	(Mode)(0),                     // 17: lkactor.v1.Mode
+	(*SessionState_Claim)(nil),    // 9: lkactor.v1.SessionState.Claim
+	(*LockState_Entry)(nil),       // 10: lkactor.v1.LockState.Entry
+	(*LockState_MinHold)(nil),     // 11: lkactor.v1.LockState.MinHold
+	nil,                           // 12: lkactor.v1.LockState.ValuesEntry
+	(*Request)(nil),               // 13: lkactor.v1.Request
+	(*timestamppb.Timestamp)(nil), // 14: google.protobuf.Timestamp
+	(*SessionInfo)(nil),           // 15: lkactor.v1.SessionInfo
+	(AcquireStatus)(0),            // 16: lkactor.v1.AcquireStatus
+	(*WaitEdge)(nil),              // 17: lkactor.v1.WaitEdge
+	(Mode)(0),                     // 18: lkactor.v1.Mode
 }
 var file_lkactor_v1_log_proto_depIdxs = []int32{
-	12, // 0: lkactor.v1.Command.request:type_name -> lkactor.v1.Request
+	13, // 0: lkactor.v1.Command.request:type_name -> lkactor.v1.Request
 	7,  // 1: lkactor.v1.Command.tick:type_name -> lkactor.v1.Command.Tick
 	8,  // 2: lkactor.v1.Command.drop_locks:type_name -> lkactor.v1.Command.DropLocks
 	0,  // 3: lkactor.v1.Proposal.commands:type_name -> lkactor.v1.Command
 	3,  // 4: lkactor.v1.SnapshotRecord.engine:type_name -> lkactor.v1.EngineState
 	4,  // 5: lkactor.v1.SnapshotRecord.session:type_name -> lkactor.v1.SessionState
 	6,  // 6: lkactor.v1.SnapshotRecord.lock:type_name -> lkactor.v1.LockState
-	13, // 7: lkactor.v1.EngineState.epoch:type_name -> google.protobuf.Timestamp
-	14, // 8: lkactor.v1.SessionState.info:type_name -> lkactor.v1.SessionInfo
-	15, // 9: lkactor.v1.SessionState.last_status:type_name -> lkactor.v1.AcquireStatus
-	5,  // 10: lkactor.v1.SessionState.last_options:type_name -> lkactor.v1.AcquireOptions
-	16, // 11: lkactor.v1.SessionState.last_cycle:type_name -> lkactor.v1.WaitEdge
-	17, // 12: lkactor.v1.AcquireOptions.mode:type_name -> lkactor.v1.Mode
-	11, // 13: lkactor.v1.LockState.values:type_name -> lkactor.v1.LockState.ValuesEntry
-	9,  // 14: lkactor.v1.LockState.claims:type_name -> lkactor.v1.LockState.Claim
-	10, // 15: lkactor.v1.LockState.min_hold:type_name -> lkactor.v1.LockState.MinHold
-	13, // 16: lkactor.v1.Command.Tick.wall_time:type_name -> google.protobuf.Timestamp
-	5,  // 17: lkactor.v1.LockState.Claim.options:type_name -> lkactor.v1.AcquireOptions
-	14, // 18: lkactor.v1.LockState.MinHold.session:type_name -> lkactor.v1.SessionInfo
-	19, // [19:19] is the sub-list for method output_type
-	19, // [19:19] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	14, // 7: lkactor.v1.EngineState.epoch:type_name -> google.protobuf.Timestamp
+	15, // 8: lkactor.v1.SessionState.info:type_name -> lkactor.v1.SessionInfo
+	16, // 9: lkactor.v1.SessionState.last_status:type_name -> lkactor.v1.AcquireStatus
+	17, // 10: lkactor.v1.SessionState.last_cycle:type_name -> lkactor.v1.WaitEdge
+	9,  // 11: lkactor.v1.SessionState.last_claims:type_name -> lkactor.v1.SessionState.Claim
+	18, // 12: lkactor.v1.AcquireOptions.mode:type_name -> lkactor.v1.Mode
+	12, // 13: lkactor.v1.LockState.values:type_name -> lkactor.v1.LockState.ValuesEntry
+	10, // 14: lkactor.v1.LockState.entries:type_name -> lkactor.v1.LockState.Entry
+	11, // 15: lkactor.v1.LockState.min_hold:type_name -> lkactor.v1.LockState.MinHold
+	14, // 16: lkactor.v1.Command.Tick.wall_time:type_name -> google.protobuf.Timestamp
+	5,  // 17: lkactor.v1.SessionState.Claim.options:type_name -> lkactor.v1.AcquireOptions
+	5,  // 18: lkactor.v1.LockState.Entry.options:type_name -> lkactor.v1.AcquireOptions
+	15, // 19: lkactor.v1.LockState.MinHold.session:type_name -> lkactor.v1.SessionInfo
+	20, // [20:20] is the sub-list for method output_type
+	20, // [20:20] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_log_proto_init() }
@@ -1236,7 +1360,7 @@ func file_lkactor_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lkactor_v1_log_proto_rawDesc), len(file_lkactor_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   12,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -279,7 +279,7 @@ const (
 	// The lease or minimum hold reached its own deadline, or the client gave the lease up (N7).
 	Cause_CAUSE_EXPIRED  Cause = 1
 	Cause_CAUSE_RELEASED Cause = 2
-	// CancelAcquire, or an acquire with a higher seq.
+	// CancelAcquire, or an acquire with a higher seq. Also the leases of a set that was not granted.
 	Cause_CAUSE_CANCELED        Cause = 3
 	Cause_CAUSE_REVOKED         Cause = 4
 	Cause_CAUSE_DEADLOCK_VICTIM Cause = 5
@@ -291,6 +291,8 @@ const (
 	Cause_CAUSE_DONE Cause = 9
 	// The lease was never used, because its job had to wait for another lock (N15).
 	Cause_CAUSE_YIELDED Cause = 10
+	// A set goes on waiting in another place, which the next QUEUED event of its session names (N15).
+	Cause_CAUSE_MOVED Cause = 11
 )
 
 // Enum value maps for Cause.
@@ -307,6 +309,7 @@ var (
 		8:  "CAUSE_REPLACED",
 		9:  "CAUSE_DONE",
 		10: "CAUSE_YIELDED",
+		11: "CAUSE_MOVED",
 	}
 	Cause_value = map[string]int32{
 		"CAUSE_UNSPECIFIED":     0,
@@ -320,6 +323,7 @@ var (
 		"CAUSE_REPLACED":        8,
 		"CAUSE_DONE":            9,
 		"CAUSE_YIELDED":         10,
+		"CAUSE_MOVED":           11,
 	}
 )
 
@@ -444,6 +448,61 @@ func (x Reason) Number() protoreflect.EnumNumber {
 // Deprecated: Use Reason.Descriptor instead.
 func (Reason) EnumDescriptor() ([]byte, []int) {
 	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{4}
+}
+
+type RequestedLock_State int32
+
+const (
+	RequestedLock_STATE_UNSPECIFIED RequestedLock_State = 0
+	// The request could have the lock now.
+	RequestedLock_STATE_FREE RequestedLock_State = 1
+	// It conflicts with the holders or a minimum hold, or an older request is queued.
+	RequestedLock_STATE_BUSY RequestedLock_State = 2
+	// The set has taken the lock, and keeps it while it waits for the others.
+	RequestedLock_STATE_KEPT RequestedLock_State = 3
+)
+
+// Enum value maps for RequestedLock_State.
+var (
+	RequestedLock_State_name = map[int32]string{
+		0: "STATE_UNSPECIFIED",
+		1: "STATE_FREE",
+		2: "STATE_BUSY",
+		3: "STATE_KEPT",
+	}
+	RequestedLock_State_value = map[string]int32{
+		"STATE_UNSPECIFIED": 0,
+		"STATE_FREE":        1,
+		"STATE_BUSY":        2,
+		"STATE_KEPT":        3,
+	}
+)
+
+func (x RequestedLock_State) Enum() *RequestedLock_State {
+	p := new(RequestedLock_State)
+	*p = x
+	return p
+}
+
+func (x RequestedLock_State) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (RequestedLock_State) Descriptor() protoreflect.EnumDescriptor {
+	return file_lkactor_v1_types_proto_enumTypes[5].Descriptor()
+}
+
+func (RequestedLock_State) Type() protoreflect.EnumType {
+	return &file_lkactor_v1_types_proto_enumTypes[5]
+}
+
+func (x RequestedLock_State) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use RequestedLock_State.Descriptor instead.
+func (RequestedLock_State) EnumDescriptor() ([]byte, []int) {
+	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{3, 0}
 }
 
 // Lease is a session's hold on a lock.
@@ -626,7 +685,12 @@ type Session struct {
 	Leases     []*Lease `protobuf:"bytes,4,rep,name=leases,proto3" json:"leases,omitempty"`
 	LeaseCount uint32   `protobuf:"varint,5,opt,name=lease_count,json=leaseCount,proto3" json:"lease_count,omitempty"`
 	// The lock that the session is waiting for, if any, or "(redacted)" if the user may not see it.
-	WaitingFor    string `protobuf:"bytes,6,opt,name=waiting_for,json=waitingFor,proto3" json:"waiting_for,omitempty"`
+	WaitingFor string `protobuf:"bytes,6,opt,name=waiting_for,json=waitingFor,proto3" json:"waiting_for,omitempty"`
+	// The number of locks that its queued request names, or 0 if it is not waiting.
+	RequestedCount uint32 `protobuf:"varint,7,opt,name=requested_count,json=requestedCount,proto3" json:"requested_count,omitempty"`
+	// Only in GetSession: those locks, as far as the user may see them, in the order in which the
+	// request takes them (N15).
+	Requested     []*RequestedLock `protobuf:"bytes,8,rep,name=requested,proto3" json:"requested,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -703,6 +767,89 @@ func (x *Session) GetWaitingFor() string {
 	return ""
 }
 
+func (x *Session) GetRequestedCount() uint32 {
+	if x != nil {
+		return x.RequestedCount
+	}
+	return 0
+}
+
+func (x *Session) GetRequested() []*RequestedLock {
+	if x != nil {
+		return x.Requested
+	}
+	return nil
+}
+
+// RequestedLock is one lock of a queued request.
+type RequestedLock struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Lock          string                 `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`
+	Mode          Mode                   `protobuf:"varint,2,opt,name=mode,proto3,enum=lkactor.v1.Mode" json:"mode,omitempty"`
+	Limit         uint32                 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	State         RequestedLock_State    `protobuf:"varint,4,opt,name=state,proto3,enum=lkactor.v1.RequestedLock_State" json:"state,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RequestedLock) Reset() {
+	*x = RequestedLock{}
+	mi := &file_lkactor_v1_types_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RequestedLock) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RequestedLock) ProtoMessage() {}
+
+func (x *RequestedLock) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_types_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RequestedLock.ProtoReflect.Descriptor instead.
+func (*RequestedLock) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *RequestedLock) GetLock() string {
+	if x != nil {
+		return x.Lock
+	}
+	return ""
+}
+
+func (x *RequestedLock) GetMode() Mode {
+	if x != nil {
+		return x.Mode
+	}
+	return Mode_MODE_UNSPECIFIED
+}
+
+func (x *RequestedLock) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *RequestedLock) GetState() RequestedLock_State {
+	if x != nil {
+		return x.State
+	}
+	return RequestedLock_STATE_UNSPECIFIED
+}
+
 // Holder is a lease together with its session.
 type Holder struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -722,7 +869,7 @@ type Holder struct {
 
 func (x *Holder) Reset() {
 	*x = Holder{}
-	mi := &file_lkactor_v1_types_proto_msgTypes[3]
+	mi := &file_lkactor_v1_types_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -734,7 +881,7 @@ func (x *Holder) String() string {
 func (*Holder) ProtoMessage() {}
 
 func (x *Holder) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_types_proto_msgTypes[3]
+	mi := &file_lkactor_v1_types_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -747,7 +894,7 @@ func (x *Holder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Holder.ProtoReflect.Descriptor instead.
 func (*Holder) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{3}
+	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Holder) GetSession() *SessionInfo {
@@ -799,20 +946,22 @@ type Waiter struct {
 	Mode    Mode                   `protobuf:"varint,2,opt,name=mode,proto3,enum=lkactor.v1.Mode" json:"mode,omitempty"`
 	// 1 is next in line.
 	Position uint32 `protobuf:"varint,3,opt,name=position,proto3" json:"position,omitempty"`
-	// The job's whole wait, including AcquireRequest.waited (N15). It is at least
+	// The job's whole wait, including its time in other queues (N15). It is at least
 	// the time since the request whose position this one has taken was queued (N13).
 	WaitedFor *durationpb.Duration `protobuf:"bytes,4,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
 	Limit     uint32               `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
 	// The version and the value of the request, as in AcquireRequest.
-	Latest        int64  `protobuf:"varint,6,opt,name=latest,proto3" json:"latest,omitempty"`
-	Once          string `protobuf:"bytes,7,opt,name=once,proto3" json:"once,omitempty"`
+	Latest int64  `protobuf:"varint,6,opt,name=latest,proto3" json:"latest,omitempty"`
+	Once   string `protobuf:"bytes,7,opt,name=once,proto3" json:"once,omitempty"`
+	// The number of locks in the request's set, or 0 if it names only this one (N15).
+	SetSize       uint32 `protobuf:"varint,8,opt,name=set_size,json=setSize,proto3" json:"set_size,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Waiter) Reset() {
 	*x = Waiter{}
-	mi := &file_lkactor_v1_types_proto_msgTypes[4]
+	mi := &file_lkactor_v1_types_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -824,7 +973,7 @@ func (x *Waiter) String() string {
 func (*Waiter) ProtoMessage() {}
 
 func (x *Waiter) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_types_proto_msgTypes[4]
+	mi := &file_lkactor_v1_types_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -837,7 +986,7 @@ func (x *Waiter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Waiter.ProtoReflect.Descriptor instead.
 func (*Waiter) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{4}
+	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Waiter) GetSession() *SessionInfo {
@@ -889,6 +1038,13 @@ func (x *Waiter) GetOnce() string {
 	return ""
 }
 
+func (x *Waiter) GetSetSize() uint32 {
+	if x != nil {
+		return x.SetSize
+	}
+	return 0
+}
+
 // MinHold keeps a lock unavailable after its lease has ended (N10).
 type MinHold struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -902,7 +1058,7 @@ type MinHold struct {
 
 func (x *MinHold) Reset() {
 	*x = MinHold{}
-	mi := &file_lkactor_v1_types_proto_msgTypes[5]
+	mi := &file_lkactor_v1_types_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -914,7 +1070,7 @@ func (x *MinHold) String() string {
 func (*MinHold) ProtoMessage() {}
 
 func (x *MinHold) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_types_proto_msgTypes[5]
+	mi := &file_lkactor_v1_types_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -927,7 +1083,7 @@ func (x *MinHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MinHold.ProtoReflect.Descriptor instead.
 func (*MinHold) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{5}
+	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *MinHold) GetToken() int64 {
@@ -973,7 +1129,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_lkactor_v1_types_proto_msgTypes[6]
+	mi := &file_lkactor_v1_types_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -985,7 +1141,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_types_proto_msgTypes[6]
+	mi := &file_lkactor_v1_types_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -998,7 +1154,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{6}
+	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Lock) GetName() string {
@@ -1081,7 +1237,7 @@ type Interval struct {
 
 func (x *Interval) Reset() {
 	*x = Interval{}
-	mi := &file_lkactor_v1_types_proto_msgTypes[7]
+	mi := &file_lkactor_v1_types_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1093,7 +1249,7 @@ func (x *Interval) String() string {
 func (*Interval) ProtoMessage() {}
 
 func (x *Interval) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_types_proto_msgTypes[7]
+	mi := &file_lkactor_v1_types_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1106,7 +1262,7 @@ func (x *Interval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Interval.ProtoReflect.Descriptor instead.
 func (*Interval) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{7}
+	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Interval) GetSession() *SessionInfo {
@@ -1185,7 +1341,7 @@ type Successor struct {
 
 func (x *Successor) Reset() {
 	*x = Successor{}
-	mi := &file_lkactor_v1_types_proto_msgTypes[8]
+	mi := &file_lkactor_v1_types_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1197,7 +1353,7 @@ func (x *Successor) String() string {
 func (*Successor) ProtoMessage() {}
 
 func (x *Successor) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_types_proto_msgTypes[8]
+	mi := &file_lkactor_v1_types_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1210,7 +1366,7 @@ func (x *Successor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Successor.ProtoReflect.Descriptor instead.
 func (*Successor) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{8}
+	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Successor) GetLatest() int64 {
@@ -1245,7 +1401,7 @@ type WaitEdge struct {
 
 func (x *WaitEdge) Reset() {
 	*x = WaitEdge{}
-	mi := &file_lkactor_v1_types_proto_msgTypes[9]
+	mi := &file_lkactor_v1_types_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1257,7 +1413,7 @@ func (x *WaitEdge) String() string {
 func (*WaitEdge) ProtoMessage() {}
 
 func (x *WaitEdge) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_types_proto_msgTypes[9]
+	mi := &file_lkactor_v1_types_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1270,7 +1426,7 @@ func (x *WaitEdge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitEdge.ProtoReflect.Descriptor instead.
 func (*WaitEdge) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{9}
+	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *WaitEdge) GetWaiter() *SessionInfo {
@@ -1340,12 +1496,18 @@ type Event struct {
 	Position uint32 `protobuf:"varint,33,opt,name=position,proto3" json:"position,omitempty"`
 	// For EVENT_TYPE_WITHDRAWN with CAUSE_REPLACED.
 	Successor *Successor `protobuf:"bytes,34,opt,name=successor,proto3" json:"successor,omitempty"`
+	// For QUEUED, GRANTED and WITHDRAWN: the number of locks in the request's set, or 0 if it names
+	// only this one (N15).
+	SetSize uint32 `protobuf:"varint,35,opt,name=set_size,json=setSize,proto3" json:"set_size,omitempty"`
+	// For GRANTED: the set still lacks other locks, so its wait goes on.
+	Partial bool `protobuf:"varint,36,opt,name=partial,proto3" json:"partial,omitempty"`
 	// The number of the command that caused the event. Commands count from 1, alike on all members.
 	// For a gap, it is the last command before it.
 	Command uint64 `protobuf:"varint,15,opt,name=command,proto3" json:"command,omitempty"`
 	// The event repeats the start of a lease, request or minimum hold from before its file.
 	Repeated bool `protobuf:"varint,16,opt,name=repeated,proto3" json:"repeated,omitempty"`
 	// When the lease, wait, outage or gap that ends here began. A gap may have no known start.
+	// The wait of a set includes all its queues, and its later QUEUED events have that start too.
 	Since *timestamppb.Timestamp `protobuf:"bytes,17,opt,name=since,proto3" json:"since,omitempty"`
 	// The lease's own deadline, if it has one, or the end of a minimum hold.
 	Until *timestamppb.Timestamp `protobuf:"bytes,18,opt,name=until,proto3" json:"until,omitempty"`
@@ -1377,7 +1539,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_lkactor_v1_types_proto_msgTypes[10]
+	mi := &file_lkactor_v1_types_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1389,7 +1551,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_types_proto_msgTypes[10]
+	mi := &file_lkactor_v1_types_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1402,7 +1564,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{10}
+	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Event) GetRevision() uint64 {
@@ -1529,6 +1691,20 @@ func (x *Event) GetSuccessor() *Successor {
 		return x.Successor
 	}
 	return nil
+}
+
+func (x *Event) GetSetSize() uint32 {
+	if x != nil {
+		return x.SetSize
+	}
+	return 0
+}
+
+func (x *Event) GetPartial() bool {
+	if x != nil {
+		return x.Partial
+	}
+	return false
 }
 
 func (x *Event) GetCommand() uint64 {
@@ -1661,7 +1837,7 @@ type Silence struct {
 
 func (x *Silence) Reset() {
 	*x = Silence{}
-	mi := &file_lkactor_v1_types_proto_msgTypes[11]
+	mi := &file_lkactor_v1_types_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1673,7 +1849,7 @@ func (x *Silence) String() string {
 func (*Silence) ProtoMessage() {}
 
 func (x *Silence) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_types_proto_msgTypes[11]
+	mi := &file_lkactor_v1_types_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1686,7 +1862,7 @@ func (x *Silence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Silence.ProtoReflect.Descriptor instead.
 func (*Silence) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{11}
+	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Silence) GetSessionTtl() *durationpb.Duration {
@@ -1753,7 +1929,7 @@ type Error struct {
 
 func (x *Error) Reset() {
 	*x = Error{}
-	mi := &file_lkactor_v1_types_proto_msgTypes[12]
+	mi := &file_lkactor_v1_types_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1765,7 +1941,7 @@ func (x *Error) String() string {
 func (*Error) ProtoMessage() {}
 
 func (x *Error) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_types_proto_msgTypes[12]
+	mi := &file_lkactor_v1_types_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1778,7 +1954,7 @@ func (x *Error) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Error.ProtoReflect.Descriptor instead.
 func (*Error) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{12}
+	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Error) GetReason() Reason {
@@ -1845,7 +2021,7 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\x03age\x18\x05 \x01(\x03R\x03age\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x89\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xeb\x02\n" +
 	"\aSession\x12+\n" +
 	"\x04info\x18\x01 \x01(\v2\x17.lkactor.v1.SessionInfoR\x04info\x12+\n" +
 	"\x03ttl\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x127\n" +
@@ -1854,14 +2030,29 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\vlease_count\x18\x05 \x01(\rR\n" +
 	"leaseCount\x12\x1f\n" +
 	"\vwaiting_for\x18\x06 \x01(\tR\n" +
-	"waitingFor\"\xe2\x01\n" +
+	"waitingFor\x12'\n" +
+	"\x0frequested_count\x18\a \x01(\rR\x0erequestedCount\x127\n" +
+	"\trequested\x18\b \x03(\v2\x19.lkactor.v1.RequestedLockR\trequested\"\xe6\x01\n" +
+	"\rRequestedLock\x12\x12\n" +
+	"\x04lock\x18\x01 \x01(\tR\x04lock\x12$\n" +
+	"\x04mode\x18\x02 \x01(\x0e2\x10.lkactor.v1.ModeR\x04mode\x12\x14\n" +
+	"\x05limit\x18\x03 \x01(\rR\x05limit\x125\n" +
+	"\x05state\x18\x04 \x01(\x0e2\x1f.lkactor.v1.RequestedLock.StateR\x05state\"N\n" +
+	"\x05State\x12\x15\n" +
+	"\x11STATE_UNSPECIFIED\x10\x00\x12\x0e\n" +
+	"\n" +
+	"STATE_FREE\x10\x01\x12\x0e\n" +
+	"\n" +
+	"STATE_BUSY\x10\x02\x12\x0e\n" +
+	"\n" +
+	"STATE_KEPT\x10\x03\"\xe2\x01\n" +
 	"\x06Holder\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\x12'\n" +
 	"\x05lease\x18\x02 \x01(\v2\x11.lkactor.v1.LeaseR\x05lease\x124\n" +
 	"\bheld_for\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\aheldFor\x12\x1a\n" +
 	"\bcircular\x18\x04 \x01(\bR\bcircular\x12\x16\n" +
 	"\x06latest\x18\x05 \x01(\x03R\x06latest\x12\x12\n" +
-	"\x04once\x18\x06 \x01(\tR\x04once\"\xf9\x01\n" +
+	"\x04once\x18\x06 \x01(\tR\x04once\"\x94\x02\n" +
 	"\x06Waiter\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\x12$\n" +
 	"\x04mode\x18\x02 \x01(\x0e2\x10.lkactor.v1.ModeR\x04mode\x12\x1a\n" +
@@ -1870,7 +2061,8 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"waited_for\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\twaitedFor\x12\x14\n" +
 	"\x05limit\x18\x05 \x01(\rR\x05limit\x12\x16\n" +
 	"\x06latest\x18\x06 \x01(\x03R\x06latest\x12\x12\n" +
-	"\x04once\x18\a \x01(\tR\x04once\"\x8b\x01\n" +
+	"\x04once\x18\a \x01(\tR\x04once\x12\x19\n" +
+	"\bset_size\x18\b \x01(\rR\asetSize\"\x8b\x01\n" +
 	"\aMinHold\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x03R\x05token\x127\n" +
 	"\tremaining\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\tremaining\x121\n" +
@@ -1903,7 +2095,8 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\x04lock\x18\x02 \x01(\tR\x04lock\x121\n" +
 	"\ablocker\x18\x03 \x01(\v2\x17.lkactor.v1.SessionInfoR\ablocker\x12\x14\n" +
 	"\x05token\x18\x04 \x01(\x03R\x05token\x12#\n" +
-	"\rstuck_holders\x18\x05 \x01(\rR\fstuckHolders\"\xd7\t\n" +
+	"\rstuck_holders\x18\x05 \x01(\rR\fstuckHolders\"\x8c\n" +
+	"\n" +
 	"\x05Event\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12)\n" +
 	"\x04type\x18\x02 \x01(\x0e2\x15.lkactor.v1.EventTypeR\x04type\x12.\n" +
@@ -1923,7 +2116,9 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\x06latest\x18\x1f \x01(\x03R\x06latest\x12\x12\n" +
 	"\x04once\x18  \x01(\tR\x04once\x12\x1a\n" +
 	"\bposition\x18! \x01(\rR\bposition\x123\n" +
-	"\tsuccessor\x18\" \x01(\v2\x15.lkactor.v1.SuccessorR\tsuccessor\x12\x18\n" +
+	"\tsuccessor\x18\" \x01(\v2\x15.lkactor.v1.SuccessorR\tsuccessor\x12\x19\n" +
+	"\bset_size\x18# \x01(\rR\asetSize\x12\x18\n" +
+	"\apartial\x18$ \x01(\bR\apartial\x12\x18\n" +
 	"\acommand\x18\x0f \x01(\x04R\acommand\x12\x1a\n" +
 	"\brepeated\x18\x10 \x01(\bR\brepeated\x120\n" +
 	"\x05since\x18\x11 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
@@ -1996,7 +2191,7 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\x19EVENT_TYPE_LEADER_CHANGED\x10\x10\x12\x16\n" +
 	"\x12EVENT_TYPE_STALLED\x10\x11\x12\x17\n" +
 	"\x13EVENT_TYPE_PROGRESS\x10\x12\x12\x12\n" +
-	"\x0eEVENT_TYPE_GAP\x10\x13*\xf3\x01\n" +
+	"\x0eEVENT_TYPE_GAP\x10\x13*\x84\x02\n" +
 	"\x05Cause\x12\x15\n" +
 	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rCAUSE_EXPIRED\x10\x01\x12\x12\n" +
@@ -2010,7 +2205,8 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\n" +
 	"CAUSE_DONE\x10\t\x12\x11\n" +
 	"\rCAUSE_YIELDED\x10\n" +
-	"*\x81\x03\n" +
+	"\x12\x0f\n" +
+	"\vCAUSE_MOVED\x10\v*\x81\x03\n" +
 	"\x06Reason\x12\x16\n" +
 	"\x12REASON_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17REASON_INVALID_ARGUMENT\x10\x01\x12\x1c\n" +
@@ -2040,85 +2236,90 @@ func file_lkactor_v1_types_proto_rawDescGZIP() []byte {
 	return file_lkactor_v1_types_proto_rawDescData
 }
 
-var file_lkactor_v1_types_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_lkactor_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_lkactor_v1_types_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
+var file_lkactor_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_lkactor_v1_types_proto_goTypes = []any{
 	(Mode)(0),                     // 0: lkactor.v1.Mode
 	(AcquireStatus)(0),            // 1: lkactor.v1.AcquireStatus
 	(EventType)(0),                // 2: lkactor.v1.EventType
 	(Cause)(0),                    // 3: lkactor.v1.Cause
 	(Reason)(0),                   // 4: lkactor.v1.Reason
-	(*Lease)(nil),                 // 5: lkactor.v1.Lease
-	(*SessionInfo)(nil),           // 6: lkactor.v1.SessionInfo
-	(*Session)(nil),               // 7: lkactor.v1.Session
-	(*Holder)(nil),                // 8: lkactor.v1.Holder
-	(*Waiter)(nil),                // 9: lkactor.v1.Waiter
-	(*MinHold)(nil),               // 10: lkactor.v1.MinHold
-	(*Lock)(nil),                  // 11: lkactor.v1.Lock
-	(*Interval)(nil),              // 12: lkactor.v1.Interval
-	(*Successor)(nil),             // 13: lkactor.v1.Successor
-	(*WaitEdge)(nil),              // 14: lkactor.v1.WaitEdge
-	(*Event)(nil),                 // 15: lkactor.v1.Event
-	(*Silence)(nil),               // 16: lkactor.v1.Silence
-	(*Error)(nil),                 // 17: lkactor.v1.Error
-	nil,                           // 18: lkactor.v1.SessionInfo.MetadataEntry
-	(*durationpb.Duration)(nil),   // 19: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 20: google.protobuf.Timestamp
+	(RequestedLock_State)(0),      // 5: lkactor.v1.RequestedLock.State
+	(*Lease)(nil),                 // 6: lkactor.v1.Lease
+	(*SessionInfo)(nil),           // 7: lkactor.v1.SessionInfo
+	(*Session)(nil),               // 8: lkactor.v1.Session
+	(*RequestedLock)(nil),         // 9: lkactor.v1.RequestedLock
+	(*Holder)(nil),                // 10: lkactor.v1.Holder
+	(*Waiter)(nil),                // 11: lkactor.v1.Waiter
+	(*MinHold)(nil),               // 12: lkactor.v1.MinHold
+	(*Lock)(nil),                  // 13: lkactor.v1.Lock
+	(*Interval)(nil),              // 14: lkactor.v1.Interval
+	(*Successor)(nil),             // 15: lkactor.v1.Successor
+	(*WaitEdge)(nil),              // 16: lkactor.v1.WaitEdge
+	(*Event)(nil),                 // 17: lkactor.v1.Event
+	(*Silence)(nil),               // 18: lkactor.v1.Silence
+	(*Error)(nil),                 // 19: lkactor.v1.Error
+	nil,                           // 20: lkactor.v1.SessionInfo.MetadataEntry
+	(*durationpb.Duration)(nil),   // 21: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 22: google.protobuf.Timestamp
 }
 var file_lkactor_v1_types_proto_depIdxs = []int32{
-	19, // 0: lkactor.v1.Lease.remaining:type_name -> google.protobuf.Duration
+	21, // 0: lkactor.v1.Lease.remaining:type_name -> google.protobuf.Duration
 	0,  // 1: lkactor.v1.Lease.mode:type_name -> lkactor.v1.Mode
-	18, // 2: lkactor.v1.SessionInfo.metadata:type_name -> lkactor.v1.SessionInfo.MetadataEntry
-	6,  // 3: lkactor.v1.Session.info:type_name -> lkactor.v1.SessionInfo
-	19, // 4: lkactor.v1.Session.ttl:type_name -> google.protobuf.Duration
-	19, // 5: lkactor.v1.Session.remaining:type_name -> google.protobuf.Duration
-	5,  // 6: lkactor.v1.Session.leases:type_name -> lkactor.v1.Lease
-	6,  // 7: lkactor.v1.Holder.session:type_name -> lkactor.v1.SessionInfo
-	5,  // 8: lkactor.v1.Holder.lease:type_name -> lkactor.v1.Lease
-	19, // 9: lkactor.v1.Holder.held_for:type_name -> google.protobuf.Duration
-	6,  // 10: lkactor.v1.Waiter.session:type_name -> lkactor.v1.SessionInfo
-	0,  // 11: lkactor.v1.Waiter.mode:type_name -> lkactor.v1.Mode
-	19, // 12: lkactor.v1.Waiter.waited_for:type_name -> google.protobuf.Duration
-	19, // 13: lkactor.v1.MinHold.remaining:type_name -> google.protobuf.Duration
-	6,  // 14: lkactor.v1.MinHold.session:type_name -> lkactor.v1.SessionInfo
-	8,  // 15: lkactor.v1.Lock.holders:type_name -> lkactor.v1.Holder
-	9,  // 16: lkactor.v1.Lock.waiters:type_name -> lkactor.v1.Waiter
-	10, // 17: lkactor.v1.Lock.min_hold:type_name -> lkactor.v1.MinHold
-	6,  // 18: lkactor.v1.Interval.session:type_name -> lkactor.v1.SessionInfo
-	19, // 19: lkactor.v1.Interval.duration:type_name -> google.protobuf.Duration
-	19, // 20: lkactor.v1.Interval.ended_ago:type_name -> google.protobuf.Duration
-	3,  // 21: lkactor.v1.Interval.cause:type_name -> lkactor.v1.Cause
-	13, // 22: lkactor.v1.Interval.successor:type_name -> lkactor.v1.Successor
-	6,  // 23: lkactor.v1.Successor.session:type_name -> lkactor.v1.SessionInfo
-	6,  // 24: lkactor.v1.WaitEdge.waiter:type_name -> lkactor.v1.SessionInfo
-	6,  // 25: lkactor.v1.WaitEdge.blocker:type_name -> lkactor.v1.SessionInfo
-	2,  // 26: lkactor.v1.Event.type:type_name -> lkactor.v1.EventType
-	20, // 27: lkactor.v1.Event.time:type_name -> google.protobuf.Timestamp
-	6,  // 28: lkactor.v1.Event.session:type_name -> lkactor.v1.SessionInfo
-	0,  // 29: lkactor.v1.Event.mode:type_name -> lkactor.v1.Mode
-	3,  // 30: lkactor.v1.Event.cause:type_name -> lkactor.v1.Cause
-	14, // 31: lkactor.v1.Event.cycle:type_name -> lkactor.v1.WaitEdge
-	19, // 32: lkactor.v1.Event.outage:type_name -> google.protobuf.Duration
-	13, // 33: lkactor.v1.Event.successor:type_name -> lkactor.v1.Successor
-	20, // 34: lkactor.v1.Event.since:type_name -> google.protobuf.Timestamp
-	20, // 35: lkactor.v1.Event.until:type_name -> google.protobuf.Timestamp
-	16, // 36: lkactor.v1.Event.silence:type_name -> lkactor.v1.Silence
-	17, // 37: lkactor.v1.Event.error:type_name -> lkactor.v1.Error
-	15, // 38: lkactor.v1.Event.blocker:type_name -> lkactor.v1.Event
-	15, // 39: lkactor.v1.Event.closed_by:type_name -> lkactor.v1.Event
-	6,  // 40: lkactor.v1.Event.deadlocked:type_name -> lkactor.v1.SessionInfo
-	19, // 41: lkactor.v1.Silence.session_ttl:type_name -> google.protobuf.Duration
-	20, // 42: lkactor.v1.Silence.last_keepalive:type_name -> google.protobuf.Timestamp
-	19, // 43: lkactor.v1.Silence.length:type_name -> google.protobuf.Duration
-	15, // 44: lkactor.v1.Silence.outages:type_name -> lkactor.v1.Event
-	19, // 45: lkactor.v1.Silence.lease_ttl:type_name -> google.protobuf.Duration
-	4,  // 46: lkactor.v1.Error.reason:type_name -> lkactor.v1.Reason
-	19, // 47: lkactor.v1.Error.retry_after:type_name -> google.protobuf.Duration
-	48, // [48:48] is the sub-list for method output_type
-	48, // [48:48] is the sub-list for method input_type
-	48, // [48:48] is the sub-list for extension type_name
-	48, // [48:48] is the sub-list for extension extendee
-	0,  // [0:48] is the sub-list for field type_name
+	20, // 2: lkactor.v1.SessionInfo.metadata:type_name -> lkactor.v1.SessionInfo.MetadataEntry
+	7,  // 3: lkactor.v1.Session.info:type_name -> lkactor.v1.SessionInfo
+	21, // 4: lkactor.v1.Session.ttl:type_name -> google.protobuf.Duration
+	21, // 5: lkactor.v1.Session.remaining:type_name -> google.protobuf.Duration
+	6,  // 6: lkactor.v1.Session.leases:type_name -> lkactor.v1.Lease
+	9,  // 7: lkactor.v1.Session.requested:type_name -> lkactor.v1.RequestedLock
+	0,  // 8: lkactor.v1.RequestedLock.mode:type_name -> lkactor.v1.Mode
+	5,  // 9: lkactor.v1.RequestedLock.state:type_name -> lkactor.v1.RequestedLock.State
+	7,  // 10: lkactor.v1.Holder.session:type_name -> lkactor.v1.SessionInfo
+	6,  // 11: lkactor.v1.Holder.lease:type_name -> lkactor.v1.Lease
+	21, // 12: lkactor.v1.Holder.held_for:type_name -> google.protobuf.Duration
+	7,  // 13: lkactor.v1.Waiter.session:type_name -> lkactor.v1.SessionInfo
+	0,  // 14: lkactor.v1.Waiter.mode:type_name -> lkactor.v1.Mode
+	21, // 15: lkactor.v1.Waiter.waited_for:type_name -> google.protobuf.Duration
+	21, // 16: lkactor.v1.MinHold.remaining:type_name -> google.protobuf.Duration
+	7,  // 17: lkactor.v1.MinHold.session:type_name -> lkactor.v1.SessionInfo
+	10, // 18: lkactor.v1.Lock.holders:type_name -> lkactor.v1.Holder
+	11, // 19: lkactor.v1.Lock.waiters:type_name -> lkactor.v1.Waiter
+	12, // 20: lkactor.v1.Lock.min_hold:type_name -> lkactor.v1.MinHold
+	7,  // 21: lkactor.v1.Interval.session:type_name -> lkactor.v1.SessionInfo
+	21, // 22: lkactor.v1.Interval.duration:type_name -> google.protobuf.Duration
+	21, // 23: lkactor.v1.Interval.ended_ago:type_name -> google.protobuf.Duration
+	3,  // 24: lkactor.v1.Interval.cause:type_name -> lkactor.v1.Cause
+	15, // 25: lkactor.v1.Interval.successor:type_name -> lkactor.v1.Successor
+	7,  // 26: lkactor.v1.Successor.session:type_name -> lkactor.v1.SessionInfo
+	7,  // 27: lkactor.v1.WaitEdge.waiter:type_name -> lkactor.v1.SessionInfo
+	7,  // 28: lkactor.v1.WaitEdge.blocker:type_name -> lkactor.v1.SessionInfo
+	2,  // 29: lkactor.v1.Event.type:type_name -> lkactor.v1.EventType
+	22, // 30: lkactor.v1.Event.time:type_name -> google.protobuf.Timestamp
+	7,  // 31: lkactor.v1.Event.session:type_name -> lkactor.v1.SessionInfo
+	0,  // 32: lkactor.v1.Event.mode:type_name -> lkactor.v1.Mode
+	3,  // 33: lkactor.v1.Event.cause:type_name -> lkactor.v1.Cause
+	16, // 34: lkactor.v1.Event.cycle:type_name -> lkactor.v1.WaitEdge
+	21, // 35: lkactor.v1.Event.outage:type_name -> google.protobuf.Duration
+	15, // 36: lkactor.v1.Event.successor:type_name -> lkactor.v1.Successor
+	22, // 37: lkactor.v1.Event.since:type_name -> google.protobuf.Timestamp
+	22, // 38: lkactor.v1.Event.until:type_name -> google.protobuf.Timestamp
+	18, // 39: lkactor.v1.Event.silence:type_name -> lkactor.v1.Silence
+	19, // 40: lkactor.v1.Event.error:type_name -> lkactor.v1.Error
+	17, // 41: lkactor.v1.Event.blocker:type_name -> lkactor.v1.Event
+	17, // 42: lkactor.v1.Event.closed_by:type_name -> lkactor.v1.Event
+	7,  // 43: lkactor.v1.Event.deadlocked:type_name -> lkactor.v1.SessionInfo
+	21, // 44: lkactor.v1.Silence.session_ttl:type_name -> google.protobuf.Duration
+	22, // 45: lkactor.v1.Silence.last_keepalive:type_name -> google.protobuf.Timestamp
+	21, // 46: lkactor.v1.Silence.length:type_name -> google.protobuf.Duration
+	17, // 47: lkactor.v1.Silence.outages:type_name -> lkactor.v1.Event
+	21, // 48: lkactor.v1.Silence.lease_ttl:type_name -> google.protobuf.Duration
+	4,  // 49: lkactor.v1.Error.reason:type_name -> lkactor.v1.Reason
+	21, // 50: lkactor.v1.Error.retry_after:type_name -> google.protobuf.Duration
+	51, // [51:51] is the sub-list for method output_type
+	51, // [51:51] is the sub-list for method input_type
+	51, // [51:51] is the sub-list for extension type_name
+	51, // [51:51] is the sub-list for extension extendee
+	0,  // [0:51] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_types_proto_init() }
@@ -2127,14 +2328,14 @@ func file_lkactor_v1_types_proto_init() {
 		return
 	}
 	file_lkactor_v1_types_proto_msgTypes[0].OneofWrappers = []any{}
-	file_lkactor_v1_types_proto_msgTypes[10].OneofWrappers = []any{}
+	file_lkactor_v1_types_proto_msgTypes[11].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lkactor_v1_types_proto_rawDesc), len(file_lkactor_v1_types_proto_rawDesc)),
-			NumEnums:      5,
-			NumMessages:   14,
+			NumEnums:      6,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -88,6 +88,7 @@ func (v *view) getSession(req *pb.GetSessionRequest) *pb.Response {
 		return err.Response()
 	}
 	resp := &pb.GetSessionResponse{Session: v.session(c, math.MaxInt), Revision: v.revision()}
+	resp.Session.Requested = v.requested(c)
 
 	var queues []machine.LockInfo
 	for _, held := range resp.Session.Leases {

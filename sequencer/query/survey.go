@@ -168,8 +168,7 @@ func (s *survey) visit(lock string) *queue {
 	}
 
 	head := &d.Waiters[0]
-	since := s.state.EarliestWaitStart(head)
-	q := &queue{lock: l, behind: backlog{since: since, chainLength: 1, chainStart: head.Client}}
+	q := &queue{lock: l, behind: backlog{since: head.Since, chainLength: 1, chainStart: head.Client}}
 	if d.MinHold != nil {
 		// A minimum hold ends the chain. It expires at its deadline, even if its session is now
 		// waiting for another lock.

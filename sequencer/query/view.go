@@ -109,10 +109,11 @@ func (v *view) waiter(w *lease.Entry, position int) *pb.Waiter {
 		Session:   wire.Session(w.Client),
 		Mode:      wire.Mode(w.Mode),
 		Position:  uint32(position),
-		WaitedFor: v.Since(v.state.WaitStart(w.Client)),
+		WaitedFor: v.Since(w.Since),
 		Limit:     w.Limit,
 		Latest:    w.Latest,
 		Once:      w.Once,
+		SetSize:   uint32(w.SetSize),
 	}
 }
 
@@ -152,7 +153,7 @@ func (v *view) describedLock(l machine.LockInfo, d *lockactor.Description) *pb.L
 // session describes c with at most limit leases.
 func (v *view) session(c machine.SessionInfo, limit int) *pb.Session {
 	leases := v.visibleLeases(c)
-	return &pb.Session{
+	out := &pb.Session{
 		Info:       wire.Session(c.Client),
 		Ttl:        durationpb.New(time.Duration(c.Session.TTL)),
 		Remaining:  v.Until(c.Session.Deadline),
@@ -160,4 +161,34 @@ func (v *view) session(c machine.SessionInfo, limit int) *pb.Session {
 		LeaseCount: uint32(len(leases)),
 		WaitingFor: v.waitingFor(c),
 	}
+	if c.Waiting != "" {
+		out.RequestedCount = uint32(len(c.Session.Last.Claims))
+	}
+	return out
+}
+
+// requested describes the visible locks of the queued request of c, if any, and adds the cost.
+func (v *view) requested(c machine.SessionInfo) []*pb.RequestedLock {
+	if c.Waiting == "" {
+		return nil
+	}
+	var out []*pb.RequestedLock
+	last := &c.Session.Last
+	for i := range last.Claims {
+		claim := &last.Claims[i]
+		v.cost += wire.ExaminedItemBytes
+		if !v.sees(claim.Lock) {
+			continue
+		}
+		v.cost += lockQueryBytes
+		state := pb.RequestedLock_STATE_BUSY
+		switch {
+		case i < len(last.Tokens):
+			state = pb.RequestedLock_STATE_KEPT
+		case claim.Lock != c.Waiting && v.state.IsFree(claim, last.Number):
+			state = pb.RequestedLock_STATE_FREE
+		}
+		out = append(out, &pb.RequestedLock{Lock: claim.Lock, Mode: wire.Mode(claim.Mode), Limit: claim.Limit, State: state})
+	}
+	return out
 }

@@ -50,7 +50,7 @@ const (
 	// only the sender's own sessions (N1). A user who loses the role on one prefix can therefore
 	// still release the locks under it.
 	anyPrefix scope = iota
-	// itsLock is the lock that the request names.
+	// itsLock is the lock that the request names, or every lock of a set.
 	itsLock
 	// allLocks is the empty prefix.
 	allLocks
@@ -173,6 +173,11 @@ func Authorize(u *access.User, req *pb.Request) *pb.Error {
 	}
 	if k.scope == allLocks {
 		return access.Require(u, k.role, "")
+	}
+	for _, claim := range req.GetAcquire().GetLocks() {
+		if err := access.Require(u, k.role, claim.GetLock()); err != nil && claim.GetLock() != "" {
+			return err
+		}
 	}
 	if k.scope == itsLock {
 		// A request without a lock name is invalid, which is a better error than a denial.

@@ -20,8 +20,8 @@ const (
 	MinSessionTTL     = 100 * time.Millisecond // N1
 	minLeaseTTL       = time.Millisecond       // N4
 	MaxTTL            = 24 * time.Hour         // of a session, a lease or a minimum hold
-	MaxWaited         = 30 * 24 * time.Hour    // a longer AcquireRequest.Waited counts as this
 
+	MaxClaims          = 10_000 // the locks of one acquire (N15)
 	MaxNameBytes       = 1 << 10
 	MaxValueBytes      = 64 << 10
 	maxMetadataEntries = 32
@@ -57,38 +57,76 @@ func validateAcquire(r *pb.AcquireRequest) *pb.Error {
 	return cmp.Or(
 		checkSessionID(r),
 		checkSeq(r.GetSeq()),
-		checkLock(r),
-		checkMode(r),
-		checkOptionalTTL("ttl", r.GetTtl(), minLeaseTTL),
-		checkOptionalTTL("min_hold", r.GetMinHold(), 0),
-		checkNonNegative("poll_timeout", r.GetPollTimeout()),
-		checkNonNegative("waited", r.GetWaited()),
-		checkLatest(r),
-		checkOnce(r))
+		checkClaims(r),
+		checkNonNegative("poll_timeout", r.GetPollTimeout()))
 }
 
-func checkLatest(r *pb.AcquireRequest) *pb.Error {
+// checkClaims accepts a request without any lock or option, because that may be a retry (N15).
+func checkClaims(r *pb.AcquireRequest) *pb.Error {
+	hasOwnClaim := r.GetLock() != "" || hasOptions(r)
 	switch {
-	case r.GetLatest() == 0:
+	case hasOwnClaim && len(r.Locks) > 0:
+		return Invalid("locks", "cannot be combined with lock or its options; give each element its own options")
+	case hasOwnClaim:
+		return checkClaim(r)
+	case len(r.GetLocks()) > MaxClaims:
+		return Invalid("locks", "must have at most %d elements, got %d", MaxClaims, len(r.Locks))
+	}
+
+	named := make(map[string]bool, len(r.GetLocks()))
+	for i, claim := range r.GetLocks() {
+		err := checkClaim(claim)
+		if err == nil && named[claim.Lock] {
+			err = Invalid("lock", "%q is named twice", claim.Lock)
+		}
+		if err != nil {
+			path := fmt.Sprintf("locks[%d].", i)
+			err.Field = path + err.Field
+			err.Message = path + err.Message
+			return err
+		}
+		named[claim.Lock] = true
+	}
+	return nil
+}
+
+func hasOptions(c Claim) bool {
+	return c.GetMode() != pb.Mode_MODE_UNSPECIFIED || c.GetTtl() != nil || c.GetNoWait() || c.GetMaxQueue() != 0 ||
+		c.GetMinHold() != nil || c.GetLimit() != 0 || c.GetLatest() != 0 || c.GetOnce() != ""
+}
+
+func checkClaim(c Claim) *pb.Error {
+	return cmp.Or(
+		checkLock(c),
+		checkMode(c),
+		checkOptionalTTL("ttl", c.GetTtl(), minLeaseTTL),
+		checkOptionalTTL("min_hold", c.GetMinHold(), 0),
+		checkLatest(c),
+		checkOnce(c))
+}
+
+func checkLatest(c Claim) *pb.Error {
+	switch {
+	case c.GetLatest() == 0:
 		return nil
-	case r.Latest < 0:
-		return Invalid("latest", "must be positive, got %d", r.Latest)
-	case r.Mode == pb.Mode_MODE_SHARED:
+	case c.GetLatest() < 0:
+		return Invalid("latest", "must be positive, got %d", c.GetLatest())
+	case c.GetMode() == pb.Mode_MODE_SHARED:
 		return Invalid("latest", "requires exclusive mode")
-	case r.NoWait || r.MaxQueue != 0:
+	case c.GetNoWait() || c.GetMaxQueue() != 0:
 		return Invalid("latest", "cannot be combined with no_wait or max_queue, which would refuse the newest job")
 	}
 	return nil
 }
 
-func checkOnce(r *pb.AcquireRequest) *pb.Error {
-	if r.GetOnce() == "" {
+func checkOnce(c Claim) *pb.Error {
+	if c.GetOnce() == "" {
 		return nil
 	}
-	if r.Mode == pb.Mode_MODE_SHARED {
+	if c.GetMode() == pb.Mode_MODE_SHARED {
 		return Invalid("once", "requires exclusive mode")
 	}
-	return checkOnceValue(r.Once)
+	return checkOnceValue(c.GetOnce())
 }
 
 func checkOnceValue(value string) *pb.Error {
@@ -227,7 +265,7 @@ func checkSeq(seq uint64) *pb.Error {
 	return nil
 }
 
-func checkMode(r *pb.AcquireRequest) *pb.Error {
+func checkMode(r Claim) *pb.Error {
 	switch r.GetMode() {
 	case pb.Mode_MODE_UNSPECIFIED, pb.Mode_MODE_EXCLUSIVE:
 		if r.GetLimit() != 0 {

@@ -38,5 +38,5 @@ type Call struct {
 	lane    *lane // nil unless the call is in flight
 	size    int   // of the request, in bytes
 	arrival uint64
-	pending bool // the call counts in Queue.pendingAcquires
+	pending bool // the call counts in Queue.pendingClaims
 }

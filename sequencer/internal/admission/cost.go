@@ -48,6 +48,9 @@ func (q *Queue) stateCost(call *Call, acquired map[string]bool) int {
 	switch {
 	case req.GetAcquire() != nil:
 		return q.acquireCost(req.GetAcquire(), call.account, acquired)
+	case req.GetCancelAcquire() != nil:
+		session, _ := q.machine.Session(req.GetCancelAcquire().SessionId)
+		return max(session.LastClaims+q.pendingClaims[req.GetCancelAcquire().SessionId]-1, 0)
 	case req.GetMarkDone() != nil:
 		return q.valuesCost(req.GetMarkDone().Lock)
 	case request.Is(req, request.ListsLeases):
@@ -59,28 +62,41 @@ func (q *Queue) stateCost(call *Call, acquired map[string]bool) int {
 }
 
 func (q *Queue) acquireCost(req *pb.AcquireRequest, user *account, acquired map[string]bool) int {
-	lock := q.machine.Lock(req.Lock)
-	cost := min(lock.Holders, wire.MaxSummaryItems) // the response may list them
-	if req.Once != "" && !q.IsRetry(req) {
-		cost += q.valuesCost(req.Lock)
+	session, ok := q.machine.Session(req.SessionId)
+	if !ok {
+		return 0
+	}
+	if q.IsRetry(req) {
+		// The response lists either the holders of one lock or the leases of the acquire.
+		return min(q.machine.Lock(session.LastLock).Holders, wire.MaxSummaryItems) + session.LastClaims/leasesPerUnit
 	}
 
-	// A search examines the edge to a holder up to twice, and no edge to a waiter (N8).
+	// A set pays for all its locks now, although another user's release may be what grants them. The
+	// request also withdraws the one before it.
+	claims := request.NumClaims(req)
+	cost := max(claims-1, 0) + session.LastClaims/leasesPerUnit
+	holders := 0
+	mayWait := false
+	for claim := range request.Claims(req) {
+		lock := q.machine.Lock(claim.GetLock())
+		holders = max(holders, lock.Holders)
+		mayWait = mayWait || !claim.GetNoWait() && (lock.InUse || acquired[claim.GetLock()])
+		acquired[claim.GetLock()] = true
+		if claim.GetOnce() != "" {
+			cost += q.valuesCost(claim.GetLock())
+		}
+	}
+	cost += min(holders, wire.MaxSummaryItems) // the response may list them
+
+	// A search runs only if a session that holds a lock has to wait. It examines the edge to a holder
+	// up to twice, and no edge to a waiter (N8).
+	hasOtherAcquire := q.pendingClaims[req.SessionId] > claims // the count includes req
+	mayHold := session.Leases > 0 || session.Awaited > 0 || hasOtherAcquire || claims > 1
+	if !mayHold || !mayWait {
+		return cost
+	}
 	edges := 2 * q.machine.Stats().GraphHolders
 	if edges < edgesPerUnit {
-		return cost
-	}
-	session, ok := q.machine.Session(req.SessionId)
-	if !ok || q.IsRetry(req) {
-		return cost
-	}
-
-	// A search runs only if a session that holds a lock has to wait. It may visit every edge.
-	hasOtherAcquire := q.pendingAcquires[req.SessionId] > 1 // the count includes req
-	mayHold := session.Leases > 0 || session.Waiting || hasOtherAcquire
-	mayWait := !req.NoWait && (lock.InUse || acquired[req.Lock])
-	acquired[req.Lock] = true
-	if !mayHold || !mayWait {
 		return cost
 	}
 	if q.machine.Now() < user.cycleProneUntil {
@@ -95,14 +111,14 @@ func (q *Queue) valuesCost(lock string) int {
 	return min(q.machine.Lock(lock).StoredBytes, request.MaxValueBytes) / listBytesPerUnit
 }
 
-// numLeases returns the number of leases that a session may have once its pending acquires are
-// applied, or 0 if there is no such session.
+// numLeases returns the number of leases that a session may have once its queued and pending
+// acquires are granted, or 0 if there is no such session.
 func (q *Queue) numLeases(sessionID string) int {
 	session, ok := q.machine.Session(sessionID)
 	if !ok {
 		return 0
 	}
-	return session.Leases + q.pendingAcquires[sessionID]
+	return session.Leases + session.Awaited + q.pendingClaims[sessionID]
 }
 
 // ChargeCycle records that a call has closed a cycle, so that its user pays more for the next

@@ -53,8 +53,8 @@ type Queue struct {
 	backlogDue lease.Instant
 	heldCost   int
 
-	// pendingAcquires counts the new acquires that are in flight, by session ID.
-	pendingAcquires map[string]int
+	// pendingClaims counts the locks of the new acquires that are in flight, by session ID.
+	pendingClaims map[string]int
 }
 
 // An account is the bookkeeping for one user.
@@ -84,9 +84,9 @@ type lane struct {
 // NewQueue returns an empty queue. The caller must call [Queue.SetMachine] before it adds a call.
 func NewQueue(config Config) *Queue {
 	return &Queue{
-		config:          config,
-		accounts:        make(map[string]*account),
-		pendingAcquires: make(map[string]int),
+		config:        config,
+		accounts:      make(map[string]*account),
+		pendingClaims: make(map[string]int),
 	}
 }
 
@@ -119,7 +119,7 @@ func (q *Queue) Add(call *Call) {
 	if isNewAcquire {
 		if session, ok := q.machine.Session(r.SessionId); ok && session.User == user.name {
 			call.pending = true
-			q.pendingAcquires[r.SessionId]++
+			q.pendingClaims[r.SessionId] += request.NumClaims(r)
 		}
 	}
 
@@ -238,9 +238,9 @@ func (q *Queue) Finish(call *Call) {
 	if call.pending {
 		call.pending = false
 		id := call.Request.GetAcquire().SessionId
-		q.pendingAcquires[id]--
-		if q.pendingAcquires[id] == 0 {
-			delete(q.pendingAcquires, id)
+		q.pendingClaims[id] -= request.NumClaims(call.Request.GetAcquire())
+		if q.pendingClaims[id] == 0 {
+			delete(q.pendingClaims, id)
 		}
 	}
 }

@@ -20,7 +20,7 @@ type reservation struct {
 
 // reservedAcquires describes the new acquires of one session in a proposal.
 type reservedAcquires struct {
-	count   int
+	count   int // of their locks
 	lastSeq uint64
 }
 
@@ -91,23 +91,27 @@ func (q *Queue) reserveAcquire(r *reservation, user *account, req *pb.AcquireReq
 		return nil // a retry adds nothing, and rejecting it would hide a grant from its session
 	}
 
-	if req.MinHold.AsDuration() > user.quota.MaxTTL {
-		return access.LimitError("max_ttl", user.quota.MaxTTL)
+	claims := request.NumClaims(req)
+	if claims == 0 {
+		return nil // the request will fail, and so must not make the next one pass for a retry (N15)
 	}
-	leases := session.Leases + reserved.count
-	if session.Waiting {
-		leases++ // the session's queued request may be granted first
-	}
-	if leases >= user.quota.LeasesPerSession {
+
+	// The session's queued request may be granted first, so its locks count too.
+	if session.Leases+session.Awaited+reserved.count+claims > user.quota.LeasesPerSession {
 		return access.LimitError("leases_per_session", user.quota.LeasesPerSession)
 	}
-	if err := q.reserveRecords(r, user, req.Lock, req.Latest, req.Once); err != nil {
+	for claim := range request.Claims(req) {
+		if claim.GetMinHold().AsDuration() > user.quota.MaxTTL {
+			return access.LimitError("max_ttl", user.quota.MaxTTL)
+		}
+		if err := q.reserveRecords(r, user, claim.GetLock(), claim.GetLatest(), claim.GetOnce()); err != nil {
+			return err
+		}
+	}
+	if err := q.reserveUsage(r, user, machine.Usage{Leases: claims}); err != nil {
 		return err
 	}
-	if err := q.reserveUsage(r, user, machine.Usage{Leases: 1}); err != nil {
-		return err
-	}
-	r.acquires[req.SessionId] = reservedAcquires{count: reserved.count + 1, lastSeq: req.Seq}
+	r.acquires[req.SessionId] = reservedAcquires{count: reserved.count + claims, lastSeq: req.Seq}
 	return nil
 }
 

@@ -137,10 +137,18 @@ func (t *Table) Observe(e *lease.Event) {
 	}
 }
 
-// WakeAcquires answers the acquires whose requests have left their queues.
+// WakeAcquires answers the acquires whose requests have left their queues, except for sets
+// that have gone on to another. Waking those would cost a request for each move (N15).
 func (t *Table) WakeAcquires() {
 	for _, p := range t.decided {
-		t.Answer(p)
+		if p.call == nil {
+			continue
+		}
+		req := p.call.Request.GetAcquire()
+		session, _ := t.machine.Session(req.SessionId)
+		if session.Awaited == 0 || session.LastSeq != req.Seq {
+			t.Answer(p)
+		}
 	}
 	clear(t.decided)
 	t.decided = t.decided[:0]

@@ -113,6 +113,11 @@ func Event(e *lease.Event, revision uint64, epoch *time.Time) *pb.Event {
 		Latest:   e.Latest,
 		Once:     e.Once,
 		Position: uint32(e.Position),
+		Partial:  e.Partial,
+	}
+	switch e.Type {
+	case lease.EventQueued, lease.EventGranted, lease.EventWithdrawn:
+		out.SetSize = uint32(e.SetSize)
 	}
 	if epoch != nil {
 		out.Time = timestamppb.New(epoch.Add(time.Duration(e.At)))

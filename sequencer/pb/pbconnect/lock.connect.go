@@ -92,7 +92,8 @@ type LockServiceClient interface {
 	KeepAlive(context.Context, *pb.KeepAliveRequest) (*pb.KeepAliveResponse, error)
 	// CloseSession ends a session and its leases. It succeeds if the session has already ended (N3).
 	CloseSession(context.Context, *pb.CloseSessionRequest) (*pb.CloseSessionResponse, error)
-	// Acquire requests a lock. It is a long poll: repeat it while it returns QUEUED (N5, A2).
+	// Acquire requests one lock, or several together. It is a long poll: repeat it while it returns
+	// QUEUED (N5, N15, A2).
 	Acquire(context.Context, *pb.AcquireRequest) (*pb.AcquireResponse, error)
 	// CancelAcquire ensures that a request neither holds nor awaits its lock (N6).
 	CancelAcquire(context.Context, *pb.CancelAcquireRequest) (*pb.CancelAcquireResponse, error)
@@ -505,7 +506,8 @@ type LockServiceHandler interface {
 	KeepAlive(context.Context, *pb.KeepAliveRequest) (*pb.KeepAliveResponse, error)
 	// CloseSession ends a session and its leases. It succeeds if the session has already ended (N3).
 	CloseSession(context.Context, *pb.CloseSessionRequest) (*pb.CloseSessionResponse, error)
-	// Acquire requests a lock. It is a long poll: repeat it while it returns QUEUED (N5, A2).
+	// Acquire requests one lock, or several together. It is a long poll: repeat it while it returns
+	// QUEUED (N5, N15, A2).
 	Acquire(context.Context, *pb.AcquireRequest) (*pb.AcquireResponse, error)
 	// CancelAcquire ensures that a request neither holds nor awaits its lock (N6).
 	CancelAcquire(context.Context, *pb.CancelAcquireRequest) (*pb.CancelAcquireResponse, error)

@@ -1,0 +1,244 @@
+package machine
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/google/btree"
+
+	"github.com/leasekeeper/lkactor/clientactor"
+	"github.com/leasekeeper/lkactor/lockactor"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/lockactor/record"
+)
+
+// This file implements sets: acquires that name several locks (N15).
+//
+// A set waits in one queue at a time and holds nothing, so it blocks only the requests behind it in
+// that queue. A lock's actor does not grant a set, but reports that it has its turn. The machine
+// then asks the set's other locks, and grants it or moves it within the same command:
+//
+//	arrive ─▶ all free? ── yes ─▶ granted
+//	             │ no                ▲
+//	             ▼                   │ the others are free
+//	   wait at a busy lock ─▶ turn ──┤
+//	             ▲                   │ another is busy
+//	             └────── move ◀──────┘
+//
+// A set keeps its arrival number when it moves, so it goes ahead of the requests that came later.
+// Even so, its locks might never be free at the same instant. After maxMoves it therefore keeps: it
+// takes its locks in order, and holds them while it waits for the next.
+//
+// Waiting in all queues at once would need no moves. But a job that waits for one slow lock would
+// then block its other locks, and the jobs behind it would block theirs.
+
+// maxMoves is the number of moves after which a set keeps its locks. It bounds both the wait of a
+// set and how often it is examined (S). It is part of the rules, and so is not a setting.
+const maxMoves = 16
+
+// setAgenda is what remains to be done for sets in the current command. It is empty between
+// commands. The machine cannot act on an event at once, because it is still passing on the other
+// events of that lock.
+type setAgenda struct {
+	turns     *btree.BTreeG[turn] // oldest first; a turn may have passed by the time it is taken
+	abandoned []abandonedSet
+}
+
+// A turn is a set that was first in a lock's queue and compatible.
+type turn struct {
+	number uint64
+	lock   *lockRecord
+}
+
+// An abandonedSet holds leases, but will never be granted the rest.
+type abandonedSet struct {
+	session *clientRecord
+	cause   lease.Cause // with which its request is withdrawn, if that is still queued
+}
+
+func newSetAgenda() setAgenda {
+	older := func(a, b turn) bool {
+		return cmp.Or(cmp.Compare(a.number, b.number), strings.Compare(a.lock.name, b.lock.name)) < 0
+	}
+	return setAgenda{turns: btree.NewG(btreeDegree, older)}
+}
+
+// giveTurns gives all sets their turns, oldest first, including those that get one as a result.
+// Nothing that it calls may call it again, or a younger set could overtake the current one.
+func (m *Machine) giveTurns() {
+	if m.live == nil {
+		return
+	}
+	for {
+		m.releaseAbandoned()
+		t, ok := m.live.sets.turns.DeleteMin()
+		if !ok {
+			return
+		}
+		if t.lock.Turn != nil && t.lock.TurnNumber == t.number {
+			m.advanceSet(m.clients.at(t.lock.Turn.Index))
+		}
+	}
+}
+
+// advanceSet grants, queues or turns away the set of c, which is new or has its turn.
+func (m *Machine) advanceSet(c *clientRecord) {
+	set := &c.Session.Last
+	if len(set.Tokens) > 0 {
+		m.takeInOrder(c)
+		return
+	}
+	if done := m.findDone(set); done != nil {
+		m.moveTo(c, done) // the lock turns it away
+		return
+	}
+
+	noWait := slices.ContainsFunc(set.Claims, func(claim lease.Claim) bool { return claim.NoWait })
+	mayMove := !set.Keeps && set.Moves < maxMoves
+	var busy *lease.Claim
+	if noWait || mayMove {
+		busy = m.findBusy(set, c.Waiting)
+	}
+	switch {
+	case busy == nil:
+		m.takeInOrder(c)
+	case noWait:
+		m.refuse(c, m.locks.get(busy.Lock))
+	default:
+		m.moveTo(c, busy)
+	}
+}
+
+// findDone returns the first claim whose value is recorded as done, or nil (N14).
+func (m *Machine) findDone(set *clientactor.LastAcquire) *lease.Claim {
+	for i := range set.Claims {
+		claim := &set.Claims[i]
+		if claim.Once != "" && record.HasValue(m.storedValue(claim.Lock, record.OnceKey), claim.Once) {
+			return claim
+		}
+	}
+	return nil
+}
+
+// findBusy returns the next claim after the lock named current, which may be empty, whose lock is
+// not free for the set. It returns nil if there is none.
+//
+// The search wraps around. If it began at the first lock each time, a set could use up its moves on
+// two lively locks without ever seeing one that is held for hours, and then keep both for as long.
+func (m *Machine) findBusy(set *clientactor.LastAcquire, current string) *lease.Claim {
+	start := 1 + slices.IndexFunc(set.Claims, func(claim lease.Claim) bool { return claim.Lock == current })
+	for i := range set.Claims {
+		claim := &set.Claims[(start+i)%len(set.Claims)]
+		if !m.isFree(claim, set.Number) && claim.Lock != current {
+			return claim
+		}
+	}
+	return nil
+}
+
+// takeInOrder gives the set of c its missing locks, until it has them all or one is not granted.
+func (m *Machine) takeInOrder(c *clientRecord) {
+	number := c.Session.Last.Number
+	missing := c.Session.Last.Missing()
+	for i := range missing {
+		claim := &missing[i]
+		switch {
+		case c.Waiting == claim.Lock:
+			m.grantTurn(m.locks.get(claim.Lock))
+		case c.Waiting == "" || m.isFree(claim, number):
+			m.requestClaim(c, claim)
+		default:
+			m.moveTo(c, claim)
+		}
+		if granted := len(missing) - len(c.Session.Last.Missing()); granted == i {
+			return
+		}
+	}
+
+	for _, claim := range c.Session.Last.Claims {
+		if claim.TTL != 0 || claim.MinHold != 0 {
+			m.startLease(c, claim)
+		}
+	}
+}
+
+// moveTo takes the set of c out of its queue, if it is in one, and sends it to a claim's lock.
+func (m *Machine) moveTo(c *clientRecord, claim *lease.Claim) {
+	m.withdraw(c, lease.CauseMoved)
+	m.requestClaim(c, claim)
+}
+
+// requestClaim sends one claim of the set of c to its lock, which grants it, queues it or turns it
+// away.
+func (m *Machine) requestClaim(c *clientRecord, claim *lease.Claim) {
+	set := &c.Session.Last
+	cmd := lockactor.Acquire{
+		Client:   c.info,
+		Options:  claim.Options,
+		Number:   set.Number,
+		SetSize:  uint16(len(set.Claims)),
+		SetSince: set.Since,
+	}
+	// These count only once the set is granted, so that waiting does not use them up.
+	cmd.Options.TTL = 0
+	cmd.Options.MinHold = 0
+	if claim.Latest != 0 {
+		cmd.Number = m.nextNumber() // equal versions run in the order in which they reach the lock
+	}
+
+	l := m.ensureLock(claim.Lock)
+	if !m.acquireLock(l, cmd).OK {
+		m.refuse(c, l)
+		return
+	}
+	if c.Waiting != l.name {
+		return
+	}
+
+	// A low limit in the middle of a semaphore's queue holds up those behind it (N11). That can close
+	// a deadlock among other sessions, none of which has done anything to cause it. A request with a
+	// version is either last or replaces another exclusive one, and so holds up no others.
+	if claim.Latest == 0 && m.placeCausesDeadlock(c) {
+		m.releaseLock(l.name, lockactor.Release{Client: c.info, Cause: lease.CauseMoved, DeferAdvance: true})
+		cmd.Number = m.nextNumber()
+		cmd.Options.MaxQueue = 0 // it has been admitted
+		m.acquireLock(l, cmd)
+	}
+	m.breakCycles(c)
+}
+
+// releaseAbandoned withdraws the abandoned sets and releases their leases, which their jobs never
+// used. It reports whether a waiter joined a lock's existing holders as a result.
+func (m *Machine) releaseAbandoned() (joined bool) {
+	if m.live == nil {
+		return false
+	}
+	agenda := &m.live.sets
+	for i := 0; i < len(agenda.abandoned); i++ {
+		c := agenda.abandoned[i].session
+		switch {
+		case c.Session == nil: // it has ended, and its leases with it
+		case c.Waiting != "":
+			// The withdrawal puts the set on the agenda again, for its leases.
+			response := m.releaseLock(c.Waiting, lockactor.Release{Client: c.info, Cause: agenda.abandoned[i].cause})
+			joined = response.Joined || joined
+		default:
+			joined = m.releaseGranted(c) || joined
+		}
+	}
+	agenda.abandoned = nil
+	return joined
+}
+
+// releaseGranted releases the leases of the last acquire of c as canceled. It also does that for
+// those that have ended, because they may have left a minimum hold (N10). It reports whether a
+// waiter joined a lock's existing holders as a result.
+func (m *Machine) releaseGranted(c *clientRecord) (joined bool) {
+	last := &c.Session.Last
+	for i, token := range last.Tokens {
+		cmd := lockactor.Release{Client: c.info, Token: token, Cause: lease.CauseCanceled, SkipMinHold: true}
+		joined = m.releaseLock(last.Claims[i].Lock, cmd).Joined || joined
+	}
+	return joined
+}
