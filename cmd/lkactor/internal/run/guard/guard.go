@@ -233,7 +233,7 @@ func (g *guard) enforce() {
 			_ = syscall.Kill(g.job.pid, syscall.SIGKILL)
 		}
 		g.job.kill()
-	case now >= termAt || g.termination != nil:
+	case now >= termAt:
 		g.terminate(now, killAt)
 	}
 }

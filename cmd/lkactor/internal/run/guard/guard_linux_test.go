@@ -201,19 +201,3 @@ func TestOtherProcessesGetSIGTERMHalfwayToSIGKILL(t *testing.T) {
 		t.Errorf("a process that started after the first SIGTERM got %s, want nothing", got)
 	}
 }
-
-// This test must not be parallel, because the guard signals all descendants of the process.
-func TestTerminationContinuesAfterTheLeaseIsExtended(t *testing.T) {
-	main, child := startCat(), startCat()
-	defer stopCat(main)
-	defer stopCat(child)
-	g := &guard{ttl: time.Hour, job: &processTree{main.Process.Pid}}
-	start := Now() - time.Hour
-	g.terminate(start, start+10*time.Minute)
-
-	g.apply(update{Deadline: Now() + time.Hour})
-	g.enforce()
-	if got := pending(child); got != "[SIGTERM SIGCONT]" {
-		t.Errorf("the child got %s, want SIGTERM and SIGCONT", got)
-	}
-}
