@@ -86,7 +86,11 @@ func (s *script) run(number int, line string) {
 		}
 	default:
 		s.send(line, func(resp *pb.Response) {
-			fmt.Fprintf(&s.out, "%v #%d %s\n", time.Since(s.start), number, describeResponse(resp))
+			text := describeResponse(resp)
+			if lock := resp.GetAcquire().GetLock(); lock != "" && strings.Contains(line, " locks:") {
+				text += " lock=" + lock
+			}
+			fmt.Fprintf(&s.out, "%v #%d %s\n", time.Since(s.start), number, text)
 		})
 	}
 }
@@ -115,6 +119,9 @@ func describeResponse(resp *pb.Response) string {
 		if l := r.Acquire.Lease; l != nil {
 			out += fmt.Sprintf(" token=%d remaining=%v", l.Token, l.Remaining.AsDuration())
 		}
+		for _, l := range r.Acquire.Leases {
+			out += fmt.Sprintf(" %s#%d(%v)", l.Lock, l.Token, l.Remaining.AsDuration())
+		}
 		if r.Acquire.Position != 0 {
 			out += fmt.Sprint(" position=", r.Acquire.Position)
 		}
@@ -139,6 +146,12 @@ func describeResponse(resp *pb.Response) string {
 		}
 		if s.WaitingFor != "" {
 			out += " awaits=" + s.WaitingFor
+		}
+		if s.RequestedCount > 1 {
+			out += fmt.Sprint(" requested=", s.RequestedCount)
+			for _, l := range s.Requested {
+				out += " " + l.Lock + ":" + strings.TrimPrefix(l.State.String(), "STATE_")
+			}
 		}
 		for _, l := range r.GetSession.Contended {
 			out += " contended=" + l.Name

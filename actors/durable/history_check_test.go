@@ -265,7 +265,7 @@ func ledgerOf(state []*pb.SnapshotRecord) *ledger {
 	l := newLedger(nil)
 	for _, record := range state {
 		lock := record.GetLock()
-		for _, c := range lock.GetClaims() {
+		for _, c := range lock.GetEntries() {
 			e := &pb.Event{
 				Type: pb.EventType_EVENT_TYPE_GRANTED, Lock: lock.Name, Session: sessions[c.SessionId], Token: c.Token,
 				Mode: c.Options.Mode, Slot: &c.Slot, Limit: c.Options.Limit, Revoked: c.Revoked,

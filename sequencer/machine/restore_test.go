@@ -74,6 +74,37 @@ func TestRestoreRejectsInconsistentSnapshots(t *testing.T) {
 	}
 }
 
+func TestN15_RestoreRejectsInconsistentSets(t *testing.T) {
+	f := machinetest.NewFleet(t)
+	f.Acquire("a", "L")
+	f.AcquireSet("set", "L", "M")
+	f.Acquire("b", "L")
+
+	var engine *pb.EngineState
+	var set *pb.SessionState
+	var queue []*pb.LockState_Entry
+	for want, corrupt := range map[string]func(){
+		"arrival or size":          func() { engine.LastNumber = 1 },
+		"repeats lock":             func() { set.LastClaims[1].Lock = "L" },
+		"invalid options":          func() { set.LastClaims[1].Options.Latest = -1 },
+		"tokens of the last":       func() { set.LastClaims[1].Lock = "A" },
+		"contradicts the session":  func() { set.LastTokens = []int64{1} },
+		"size of its set":          func() { queue[0].SetSize = 0 },
+		"number 2 is out of range": func() { queue[1].Number = 2 },
+		"number 0 is out of range": func() { queue[0].Number = 0 },
+		"number 2 is out of order": func() { queue[0], queue[1] = queue[1], queue[0] },
+	} {
+		records := machinetest.ReadSnapshot(t, f.Snapshot())
+		engine = records[0].GetEngine()
+		set = records[2].GetSession()
+		queue = records[4].GetLock().Entries[1:]
+		corrupt()
+		if _, err := machinetest.Restore(records); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got error %v, want one with %q", err, want)
+		}
+	}
+}
+
 func TestN11_RestoreAcceptsAHarmlessCycle(t *testing.T) {
 	f := machinetest.NewFleet(t)
 	f.AcquireSlot("running", "pool", 2)

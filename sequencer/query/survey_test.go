@@ -243,13 +243,12 @@ func TestS_StatsExamineOnlyContendedLocks(t *testing.T) {
 
 func TestN15_StatsCountWholeWaitsAfterRestore(t *testing.T) {
 	f := machinetest.NewFleet(t)
-	for _, lock := range []string{"a", "b", "c"} {
-		f.Queue(lock, 20)
-	}
-	f.Request(&pb.AcquireRequest{SessionId: "moved", Lock: "b", Waited: durationpb.New(time.Minute)})
-	for i := range maxOldestRequests {
-		f.Request(&pb.AcquireRequest{SessionId: fmt.Sprint(i), Lock: "c", Waited: durationpb.New(time.Hour)})
-	}
+	f.Acquire("first", "a")
+	f.AcquireSet("set", "a", "b")
+	f.Sleep(5 * time.Second)
+	f.Queue("b", 3)
+	f.Queue("c", 3)
+	f.Close("first")
 	restored, err := machinetest.Restore(machinetest.ReadSnapshot(t, f.Snapshot()))
 	if err != nil {
 		t.Fatal(err)
@@ -257,5 +256,5 @@ func TestN15_StatsCountWholeWaitsAfterRestore(t *testing.T) {
 	f.Machine = restored
 	f.Sleep(time.Second)
 	describe := func(b *pb.GetStatsResponse_Blocker) string { return b.Lock + " " + b.LongestWait.AsDuration().String() }
-	machinetest.WantLines(t, statsOf(f, access.Local()).Roots, describe, "c 1h0m1s", "b 1m1s", "a 1s")
+	machinetest.WantLines(t, statsOf(f, access.Local()).Roots, describe, "b 6s", "c 1s")
 }

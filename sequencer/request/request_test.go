@@ -2,6 +2,7 @@ package request
 
 import (
 	"reflect"
+	"strconv"
 	"testing"
 
 	"github.com/leasekeeper/lkactor/sequencer/access"
@@ -37,5 +38,30 @@ func TestEmptyRequestIsInvalid(t *testing.T) {
 		if err := Validate(req); err.GetField() != "op" {
 			t.Errorf("Validate(%v) = %v, want an error about op", req, err)
 		}
+	}
+}
+
+func TestSetNeedsTheRightToEachLock(t *testing.T) {
+	user := &access.User{Name: "etl", Roles: map[string]access.Role{"etl/": access.RoleUser}}
+	for second, allowed := range map[string]bool{"etl/b": true, "other": false} {
+		acquire := &pb.AcquireRequest{Locks: []*pb.Claim{{Lock: "etl/a"}, {Lock: second}}}
+		if err := Authorize(user, &pb.Request{Op: &pb.Request_Acquire{Acquire: acquire}}); (err == nil) != allowed {
+			t.Errorf("a set with %s: %v", second, err)
+		}
+	}
+}
+
+func TestSizeOfASetIsLimited(t *testing.T) {
+	acquire := &pb.AcquireRequest{SessionId: "s", Seq: 1}
+	req := &pb.Request{Op: &pb.Request_Acquire{Acquire: acquire}}
+	for i := range MaxClaims {
+		acquire.Locks = append(acquire.Locks, &pb.Claim{Lock: strconv.Itoa(i)})
+	}
+	if err := Validate(req); err != nil {
+		t.Error(err)
+	}
+	acquire.Locks = append(acquire.Locks, &pb.Claim{Lock: "one more"})
+	if err := Validate(req); err.GetField() != "locks" {
+		t.Errorf("got %v, want an error about locks", err)
 	}
 }

@@ -267,3 +267,25 @@ func TestLongListOfValuesMakesItsRequestsExpensive(t *testing.T) {
 		}
 	}
 }
+
+// The grant or cancellation of a set is far more work than the size of its request suggests.
+func TestSetIsPricedByItsLocks(t *testing.T) {
+	h := newHarness(t, access.Quota{})
+	var locks []string
+	var claims strings.Builder
+	for i := range 2 * maxLaneCost {
+		locks = append(locks, fmt.Sprint(i))
+		fmt.Fprintf(&claims, `locks{lock:"%d"}`, i)
+	}
+	h.fleet.AcquireSet("wide", locks...)
+	h.fleet.Acquire("new", "L")
+	for _, text := range []string{
+		`acquire{session_id:"new" seq:9 ` + claims.String() + `}`,
+		`acquire{session_id:"wide" seq:1}`,
+		`cancel_acquire{session_id:"wide" seq:1}`,
+	} {
+		if got := h.stateCost(h.add("", "%s", text), make(map[string]bool)); got < maxLaneCost {
+			t.Errorf("%.40s costs %d, want a whole share", text, got)
+		}
+	}
+}

@@ -59,6 +59,15 @@ func (f *Fleet) Acquire(session string, locks ...string) {
 	}
 }
 
+// AcquireSet requests exclusive locks together for a session, which it opens if necessary.
+func (f *Fleet) AcquireSet(session string, locks ...string) *pb.AcquireResponse {
+	req := &pb.AcquireRequest{SessionId: session}
+	for _, lock := range locks {
+		req.Locks = append(req.Locks, &pb.Claim{Lock: lock})
+	}
+	return f.Request(req)
+}
+
 // AcquireSlot requests a slot of a semaphore for a session, which it opens if necessary.
 func (f *Fleet) AcquireSlot(session, lock string, limit int) {
 	f.Request(&pb.AcquireRequest{SessionId: session, Lock: lock, Mode: pb.Mode_MODE_SHARED, Limit: uint32(limit)})

@@ -550,3 +550,13 @@ func TestGrantIsNeverDropped(t *testing.T) {
 		t.Errorf("got %v, want the grant", got)
 	}
 }
+
+func TestGrantOfALargeSetIsCharged(t *testing.T) {
+	full := account{user: "slow"}
+	rc := &receiver{buffered: map[account]int{full: maxBufferedBytes}}
+	acquired := &pb.AcquireResponse{Leases: slices.Repeat([]*pb.Lease{{Lock: "L"}}, smallResponseBytes)}
+	got, _ := rc.admit(full, &pb.Response{Result: &pb.Response_Acquire{Acquire: acquired}})
+	if got.GetError().GetReason() != pb.Reason_REASON_OUTCOME_UNKNOWN {
+		t.Errorf("got %v, want an error that makes the client poll again", got.GetError())
+	}
+}

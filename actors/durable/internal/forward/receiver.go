@@ -177,8 +177,8 @@ func (rc *receiver) admit(a account, resp *pb.Response) (_ *pb.Response, charged
 		return pb.Errorf(pb.Reason_REASON_OUTCOME_UNKNOWN, "the leader has stopped: %s", e.Message).Response(), 0
 	}
 	size := proto.Size(resp)
-	isGrant := resp.GetAcquire().GetLease() != nil // limited by the length of a name
-	if size <= smallResponseBytes || isGrant {
+	grantsOneLock := resp.GetAcquire().GetLease() != nil // limited by the length of a name
+	if size <= smallResponseBytes || grantsOneLock {
 		return resp, 0
 	}
 	if rc.charge(a, size) {

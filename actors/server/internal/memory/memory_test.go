@@ -2,6 +2,7 @@ package memory
 
 import (
 	"io"
+	"slices"
 	"strings"
 	"testing"
 	"testing/iotest"
@@ -31,6 +32,16 @@ func TestLimitFollowsTheQuota(t *testing.T) {
 		if got := new(Account).NewBuffer(access.Quota{InFlight: inFlight}).limit; got != want {
 			t.Errorf("with %d requests in flight, the limit is %d, want %d", inFlight, got, want)
 		}
+	}
+}
+
+func TestGrantOfASetIsCharged(t *testing.T) {
+	acquire := &pb.Request{Op: &pb.Request_Acquire{Acquire: new(pb.AcquireRequest)}}
+	granted := &pb.AcquireResponse{Leases: slices.Repeat([]*pb.Lease{{Lock: "L"}}, 1000)}
+	b := newBuffer(new(Account))
+	err := b.AddResponse(acquire, &pb.Response{Result: &pb.Response_Acquire{Acquire: granted}})
+	if err != nil || b.Size() < len(granted.Leases) {
+		t.Errorf("got error %v and a charge of %d bytes", err, b.Size())
 	}
 }
 
