@@ -19,7 +19,7 @@ import (
 
 const (
 	unknownFormat      = 7
-	unknownFormatError = "unsupported format 7: this lkactor supports only format 3; " +
+	unknownFormatError = "unsupported format 7: this lkactor supports only format 4; " +
 		"use a release that supports format 7"
 )
 
@@ -109,7 +109,7 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 	}{
 		"another member":   {used, Config{Member: "b"}, `belongs to member "a", not "b"; set Config.Member`},
 		"higher format":    {inFormat(unknownFormat), Config{History: true}, "member.json: " + unknownFormatError},
-		"lower format":     {inFormat(member.Format - 1), Config{History: true}, "member.json: unsupported format 2"},
+		"lower format":     {inFormat(member.Format - 1), Config{History: true}, "member.json: unsupported format 3"},
 		"foreign file":     {with("notes.txt", "x"), Config{}, "contains notes.txt"},
 		"missing log":      {without(store.LogDir), Config{}, "replace this member or restore a backup"},
 		"missing mark":     {without(store.MarkFile), Config{}, "replace this member or restore a backup"},

@@ -5,7 +5,7 @@
 // requests and minimum holds at that point, and then what happened. All but the header are a
 // [pb.Event] in protobuf JSON.
 //
-//	{"lkactor":4,"cluster":"0b0e…"}
+//	{"lkactor":5,"cluster":"0b0e…"}
 //	{"command":"7","type":"EVENT_TYPE_PROGRESS","time":"2026-03-01T03:00:00Z"}
 //	{"command":"7","type":"EVENT_TYPE_GRANTED","time":"2026-03-01T02:59:58Z","repeated":true,…}
 //	{"command":"9","revision":"3","type":"EVENT_TYPE_LEASE_ENDED","cause":"CAUSE_RELEASED",…}
@@ -30,7 +30,7 @@ import (
 
 const (
 	// format does not change with the rules, because events only gain types and fields.
-	format = 4
+	format = 5
 	// maxLineBytes bounds a line. The longest is a deadlock of 100 sessions with long names.
 	maxLineBytes = 16 << 20
 	// maxWindowBytes bounds the memory for decompressing a file.

@@ -41,12 +41,6 @@ func buildWithFiles(t *testing.T, files map[string]string) string {
 	return build(t, "-overlay", overlay)
 }
 
-// buildForClusterVersion1 builds a program that supports no later cluster version.
-func buildForClusterVersion1(t *testing.T) string {
-	t.Helper()
-	return buildWithFiles(t, map[string]string{versionFile: copyWithInsertion(t, versionFile, versionMarker, "1 // ")})
-}
-
 // buildNextRelease builds a program that supports one more cluster version. That version rejects
 // the lock "retired".
 func buildNextRelease(t *testing.T) string {

@@ -14,7 +14,7 @@ import (
 // never be regenerated. A README next to them describes them.
 
 // etlSession is the ID of the session that holds "exports" in the files of 0.1.
-const etlSession = "e0048672-9162-446f-a4cf-ca988582720d"
+const etlSession = "854e34f9-7a36-4a98-85bf-166c5a35baf7"
 
 // newShellWithFiles starts a parallel test in a directory with a copy of the files of 0.1.
 func newShellWithFiles(t *testing.T) *shell {
@@ -43,7 +43,7 @@ func TestDataDirectoryInAnotherFormatIsRefused(t *testing.T) {
 	t.Parallel()
 	sh := newShell(t)
 	sh.run("mkdir data", 0, "")
-	sh.write("data/member.json", `{"lkactor_member":2}`)
+	sh.write("data/member.json", `{"lkactor_member":3}`)
 	sh.write("data/log", "a log in that format")
 	sh.run("cp -r data before", 0, "")
 	for command, code := range map[string]int{
@@ -51,7 +51,7 @@ func TestDataDirectoryInAnotherFormatIsRefused(t *testing.T) {
 		"verify data":                            1,
 		"backup --data data file":                1,
 	} {
-		sh.run("lkactor "+command, code, "member.json: unsupported format 2: this lkactor supports only format 3")
+		sh.run("lkactor "+command, code, "member.json: unsupported format 3: this lkactor supports only format 4")
 		sh.run("diff -r before data; test ! -e file", 0, "^$")
 	}
 }
@@ -74,6 +74,7 @@ $`)
 	// The grant has the TTL to which the log raised the session's.
 	sh.run("lkactor revoke --force --session "+etlSession, 0, "Ended session etl@")
 	sh.run("lkactor locks", 0, `\nexports +held +exclusive +report +worker-1 +103 .* (1d0h|23h59m)`)
+	sh.run("lkactor locks reports", 0, `\nreports +held +exclusive +report +worker-1 +101 `)
 }
 
 func TestV01Backup(t *testing.T) {

@@ -20,7 +20,7 @@ import (
 const (
 	// encodingVersion is the version of the state in snapshots and backups. Backups must stay
 	// readable, so it is independent of the format of the data directory.
-	encodingVersion = 2
+	encodingVersion = 3
 	// maxRecordBytes is protobuf's limit for a message. A record holds all the values of its lock.
 	maxRecordBytes = math.MaxInt32
 )

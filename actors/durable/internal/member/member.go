@@ -12,7 +12,7 @@ import (
 )
 
 // Format is the version of the data directory and of the protocol between members.
-const Format = 3
+const Format = 4
 
 // CheckFormat returns an error unless this program supports the format. The caller adds the file or
 // the member that uses it.

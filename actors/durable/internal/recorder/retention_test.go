@@ -139,7 +139,7 @@ const writtenBytes = 1000
 
 func writeFiles(t *testing.T, dir string, names ...string) {
 	for _, name := range names {
-		text := fmt.Sprintf("%-*s\n", writtenBytes-1, `{"lkactor":4,"cluster":"test"}`)
+		text := fmt.Sprintf("%-*s\n", writtenBytes-1, `{"lkactor":5,"cluster":"test"}`)
 		must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	}
 }
