@@ -42,19 +42,32 @@ func BenchmarkScheduler(b *testing.B) {
 		b.Run("load="+load, func(b *testing.B) {
 			var got figures
 			for b.Loop() {
-				got = runInTest(b, w)
+				got = runInTest(b, "TestWorkload", w)
 			}
-			b.ReportMetric(0, "ns/op") // real time means nothing here
-			for suffix, f := range map[string]figures{"": got, "-ideal": w.ideal()} {
-				b.ReportMetric(f.Total.Seconds(), "total-s"+suffix)
-				b.ReportMetric(f.P99.Seconds(), "p99-wait-s"+suffix)
-				b.ReportMetric(100*f.PoolUse, "pool-%"+suffix)
-				if w.Slow {
-					b.ReportMetric(float64(f.Late), "late-jobs"+suffix)
-				}
+			ideal := w.ideal()
+			got.report(b, ideal)
+			if w.Slow {
+				b.ReportMetric(float64(got.Late), "late-jobs")
+				b.ReportMetric(float64(ideal.Late), "late-jobs-ideal")
 			}
 		})
 	}
+}
+
+// BenchmarkWorkflow reports how well overlapping runs of a workflow are scheduled: that in the file
+// of -workflow, or else a generated one. All times are on a fake clock.
+func BenchmarkWorkflow(b *testing.B) {
+	load, err := recordedLoadFromFlags()
+	if err != nil {
+		b.Fatal(err)
+	}
+	b.Run(fmt.Sprintf("tasks=%d/runs=%d", len(load.Tasks), load.Runs), func(b *testing.B) {
+		var got figures
+		for b.Loop() {
+			got = runInTest(b, "TestRecordedLoad", load)
+		}
+		got.report(b, load.ideal())
+	})
 }
 
 // BenchmarkDeadlocks measures bursts of jobs that acquire their locks in random order, and so keep

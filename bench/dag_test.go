@@ -187,7 +187,7 @@ func (c *countingTransport) RoundTrip(ctx context.Context, req *client.Request) 
 	return c.Transport.RoundTrip(ctx, req)
 }
 
-// The waits are short, so no job should yield. A job has 3.65 locks on average, and a session.
+// A job opens a session, sends one acquire and closes the session. Some poll, or discover a lock.
 func TestDAGNeedsFewRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		system := newSystem(t)
@@ -198,8 +198,8 @@ func TestDAGNeedsFewRequests(t *testing.T) {
 		s.runDAG(t, newDAG(dagJobs, dagTables, 0), new(totals))
 		perJob := float64(counter.requests.Load()) / dagJobs
 		t.Logf("%.2f requests per job", perJob)
-		if perJob > 6 {
-			t.Error("want at most 6")
+		if perJob > 3.4 {
+			t.Error("want at most 3.4")
 		}
 	})
 }

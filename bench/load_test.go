@@ -23,7 +23,7 @@ var (
 	jobsFlag      = flag.Int("jobs", 0, "Scheduler: the number of jobs (default: 2000 in the burst, 4000 with the slow job)")
 	tablesFlag    = flag.Int("tables", 100, "Scheduler: the number of tables, of which each job writes one")
 	readsFlag     = flag.Int("reads", 2, "Scheduler: the number of other tables that each job reads")
-	poolFlag      = flag.Int("pool", 16, "Scheduler: the size of the pool, of which each job needs one slot")
+	poolFlag      = flag.Int("pool", 0, "the size of the pool, of which each job needs one slot (default: 16 in Scheduler, 32 in Workflow)")
 	capFlag       = flag.Int("cap", 0, "Scheduler: the most jobs that are spawned at once (default: no limit)")
 	workFlag      = flag.Duration("duration", time.Second, "Scheduler: the mean duration of a job's work")
 	keepOrderFlag = flag.Bool("keep-order", false, "Scheduler: set KeepOrder for all jobs")
@@ -57,7 +57,7 @@ func workloadFromFlags(slow bool) workload {
 		Jobs:      cmp.Or(*jobsFlag, jobs),
 		Tables:    *tablesFlag,
 		Reads:     *readsFlag,
-		Pool:      *poolFlag,
+		Pool:      cmp.Or(*poolFlag, 16),
 		Cap:       *capFlag,
 		Work:      *workFlag,
 		KeepOrder: *keepOrderFlag,
@@ -78,16 +78,21 @@ func (w workload) validate() error {
 
 func (w workload) maxSpawned() int { return cmp.Or(w.Cap, math.MaxInt) }
 
-// A plannedJob is one job of a workload. Its times count from the start of the run.
-type plannedJob struct {
-	output  string
-	inputs  []string
+// A timing says when a job has arrived and worked. Its times count from the start of the run.
+type timing struct {
 	arrival time.Duration
 	work    time.Duration
 	start   time.Duration // set by a run
 }
 
-func (j *plannedJob) end() time.Duration { return j.start + j.work }
+func (t *timing) end() time.Duration { return t.start + t.work }
+
+// A plannedJob is one job of a workload.
+type plannedJob struct {
+	output string
+	inputs []string
+	timing
+}
 
 // plan returns the jobs in their order of arrival. They are the same every time.
 func (w workload) plan() []*plannedJob {
@@ -106,7 +111,8 @@ func (w workload) plan() []*plannedJob {
 		if w.Slow {
 			now += around(2 * w.Work / time.Duration(w.Pool))
 		}
-		jobs[i] = &plannedJob{output: tables[0], inputs: tables[1:], arrival: now, work: w.Work/5 + around(w.Work*4/5)}
+		work := w.Work/5 + around(w.Work*4/5)
+		jobs[i] = &plannedJob{output: tables[0], inputs: tables[1:], timing: timing{arrival: now, work: work}}
 	}
 	if w.Slow {
 		slow := jobs[len(jobs)/40]
@@ -124,13 +130,32 @@ type figures struct {
 	Late    int
 }
 
-func (w workload) figuresOf(jobs []*plannedJob) (f figures) {
+// report reports f beside the figures of an ideal scheduler.
+func (f figures) report(b *testing.B, ideal figures) {
+	b.ReportMetric(0, "ns/op") // real time means nothing here
+	for suffix, f := range map[string]figures{"": f, "-ideal": ideal} {
+		b.ReportMetric(f.Total.Seconds(), "total-s"+suffix)
+		b.ReportMetric(f.P99.Seconds(), "p99-wait-s"+suffix)
+		b.ReportMetric(100*f.PoolUse, "pool-%"+suffix)
+	}
+}
+
+func (w workload) figuresOf(jobs []*plannedJob) figures {
+	var timings []timing
+	for _, j := range jobs {
+		timings = append(timings, j.timing)
+	}
+	return figuresOf(timings, w.Pool, lateFactor*w.Work)
+}
+
+// figuresOf describes jobs that have shared a pool. Those that waited longer than late count as late.
+func figuresOf(jobs []timing, pool int, late time.Duration) (f figures) {
 	var waits []time.Duration
 	var busy float64
 	for _, j := range jobs {
 		wait := j.start - j.arrival
 		waits = append(waits, wait)
-		if wait > lateFactor*w.Work {
+		if wait > late {
 			f.Late++
 		}
 		busy += j.work.Seconds()
@@ -138,7 +163,9 @@ func (w workload) figuresOf(jobs []*plannedJob) (f figures) {
 	}
 	slices.Sort(waits)
 	f.P99 = waits[len(waits)*99/100]
-	f.PoolUse = busy / f.Total.Seconds() / float64(w.Pool)
+	if busy > 0 {
+		f.PoolUse = busy / f.Total.Seconds() / float64(pool)
+	}
 	return f
 }
 

@@ -10,15 +10,16 @@ import (
 	"time"
 )
 
-// exchangeVariable names the file from which TestWorkload reads a workload, and to which it then
-// writes the figures.
+// exchangeVariable names the file from which a test reads its load, and to which it then writes the
+// figures.
 const exchangeVariable = "LKACTOR_BENCH_WORKLOAD"
 
-// runInTest runs w in another process of this program, because only a test can have a fake clock.
-func runInTest(b *testing.B, w workload) (f figures) {
+// runInTest passes load to the named test in another process of this program, because only a test
+// can have a fake clock.
+func runInTest(b *testing.B, test string, load any) (f figures) {
 	path := filepath.Join(b.TempDir(), "exchange.json")
-	writeJSON(b, path, w)
-	cmd := exec.CommandContext(b.Context(), os.Args[0], "-test.run", "^TestWorkload$")
+	writeJSON(b, path, load)
+	cmd := exec.CommandContext(b.Context(), os.Args[0], "-test.run", "^"+test+"$")
 	cmd.Env = append(os.Environ(), exchangeVariable+"="+path)
 	if output, err := cmd.CombinedOutput(); err != nil {
 		b.Fatalf("%v: %s", err, output)
