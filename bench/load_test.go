@@ -20,13 +20,12 @@ import (
 )
 
 var (
-	jobsFlag      = flag.Int("jobs", 0, "Scheduler: the number of jobs (default: 2000 in the burst, 4000 with the slow job)")
-	tablesFlag    = flag.Int("tables", 100, "Scheduler: the number of tables, of which each job writes one")
-	readsFlag     = flag.Int("reads", 2, "Scheduler: the number of other tables that each job reads")
-	poolFlag      = flag.Int("pool", 16, "Scheduler: the size of the pool, of which each job needs one slot")
-	capFlag       = flag.Int("cap", 0, "Scheduler: the most jobs that are spawned at once (default: no limit)")
-	workFlag      = flag.Duration("duration", time.Second, "Scheduler: the mean duration of a job's work")
-	keepOrderFlag = flag.Bool("keep-order", false, "Scheduler: set KeepOrder for all jobs")
+	jobsFlag   = flag.Int("jobs", 0, "Scheduler: the number of jobs (default: 2000 in the burst, 4000 with the slow job)")
+	tablesFlag = flag.Int("tables", 100, "Scheduler: the number of tables, of which each job writes one")
+	readsFlag  = flag.Int("reads", 2, "Scheduler: the number of other tables that each job reads")
+	poolFlag   = flag.Int("pool", 16, "Scheduler: the size of the pool, of which each job needs one slot")
+	capFlag    = flag.Int("cap", 0, "Scheduler: the most jobs that are spawned at once (default: no limit)")
+	workFlag   = flag.Duration("duration", time.Second, "Scheduler: the mean duration of a job's work")
 )
 
 // These are multiples of the mean duration of the work.
@@ -43,7 +42,6 @@ type workload struct {
 
 	Jobs, Tables, Reads, Pool, Cap int
 	Work                           time.Duration
-	KeepOrder                      bool
 	PoolFirst                      bool // its name sorts before those of the tables
 }
 
@@ -53,14 +51,13 @@ func workloadFromFlags(slow bool) workload {
 		jobs = 4000
 	}
 	return workload{
-		Slow:      slow,
-		Jobs:      cmp.Or(*jobsFlag, jobs),
-		Tables:    *tablesFlag,
-		Reads:     *readsFlag,
-		Pool:      *poolFlag,
-		Cap:       *capFlag,
-		Work:      *workFlag,
-		KeepOrder: *keepOrderFlag,
+		Slow:   slow,
+		Jobs:   cmp.Or(*jobsFlag, jobs),
+		Tables: *tablesFlag,
+		Reads:  *readsFlag,
+		Pool:   *poolFlag,
+		Cap:    *capFlag,
+		Work:   *workFlag,
 	}
 }
 
@@ -226,7 +223,7 @@ func (w workload) task(j *plannedJob, tables *warehouse, began time.Time) job.Ta
 		return nil
 	}
 	// A long TTL saves polls, which take real time and change no figure.
-	return job.Task{Locks: locks, KeepOrder: w.KeepOrder, TTL: time.Hour, Func: work}
+	return job.Task{Locks: locks, TTL: time.Hour, Func: work}
 }
 
 // A cappedScheduler spawns the tasks that it receives, in order, as long as it has room.

@@ -1,8 +1,10 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -39,88 +41,118 @@ func (s *Session) Acquire(ctx context.Context, lock string, opts ...Option) (*Le
 
 // acquireOne calls acquire for a claim that is not among the Locks of a job.
 func (s *Session) acquireOne(
-	ctx context.Context, c Claim, acquire func(context.Context, *acquisition) (*Lease, error),
+	ctx context.Context, c Claim, acquire func(context.Context, *acquisition) ([]*Lease, error),
 ) (*Lease, error) {
 	if err := c.checkWithoutWork(); err != nil {
 		return nil, err
 	}
 	w := s.client.newWait(s.name, s.ttl)
-	l, err := acquire(ctx, &acquisition{Claim: c, wait: w})
+	leases, err := acquire(ctx, &acquisition{claims: []Claim{c}, wait: w})
 	if err != nil {
 		return nil, w.blame(err)
 	}
-	w.succeeded(l)
-	return l, nil
+	w.succeeded(leases)
+	return leases[0], nil
 }
 
-// An acquisition is one numbered request for a lock, with all its polls.
+// An acquisition is one numbered request for a lock or a set (N15), with all its polls.
 type acquisition struct {
-	Claim
-	wait *wait
-	// try makes the request fail instead of waiting, without counting as a refusal (N15).
-	try bool
-	// onStall, if not nil, is called once, when the request has stayed at one position for patience.
-	// An error ends the request.
-	onStall func(context.Context) error
-	// impatient makes the request count as stalled even while its queue moves.
-	impatient bool
+	claims []Claim // at least one, in name order
+	wait   *wait
+	// onQueue, if not nil, is called when a poll finds the request in another queue than before.
+	onQueue func(lock string)
+	// prompt makes the first poll return at once, so that onQueue is called without delay.
+	prompt bool
 
-	position uint32    // in the queue, as of the last poll that found it there
-	moved    time.Time // when it was sent, or first found at that position
+	queuedAt string // the lock at which a poll has last found it, or empty
 }
 
-// request returns the request for a.
+func (a *acquisition) isSet() bool { return len(a.claims) > 1 }
+
+// claim returns the claim on lock, or the zero Claim.
+func (a *acquisition) claim(lock string) Claim {
+	i, found := slices.BinarySearchFunc(a.claims, lock, func(c Claim, lock string) int {
+		return cmp.Compare(c.lock, lock)
+	})
+	if !found {
+		return Claim{}
+	}
+	return a.claims[i]
+}
+
+// request returns the first request for a.
 func (a *acquisition) request(sessionID string, seq uint64) *pb.AcquireRequest {
-	req := a.Claim.request(sessionID, seq)
-	if a.try {
-		req.NoWait = true
-		req.WillWait = true
-	} else if a.wait.busyLock != "" {
-		req.Waited = optionalDuration(time.Since(a.wait.start))
+	if !a.isSet() {
+		return a.claims[0].request(sessionID, seq)
+	}
+	req := &pb.AcquireRequest{SessionId: sessionID, Seq: seq, Locks: make([]*pb.Claim, len(a.claims))}
+	for i, c := range a.claims {
+		req.Locks[i] = c.message()
 	}
 	return req
 }
 
-// limit shortens the timeout of a poll, so that it returns when there is something to do.
-func (a *acquisition) limit(timeout time.Duration) time.Duration {
-	if a.onStall != nil {
-		timeout = min(timeout, max(0, patience-time.Since(a.moved)))
+// lockOf returns the lock that resp is about. resp may be nil. For a set, the result may be empty.
+func (a *acquisition) lockOf(resp *pb.AcquireResponse) string {
+	if a.isSet() {
+		return resp.GetLock()
 	}
-	return a.wait.limit(a.Claim, timeout)
+	return a.claims[0].lock
 }
 
-// queued handles a response that has found the request in its queue.
-func (a *acquisition) queued(ctx context.Context, resp *pb.AcquireResponse) error {
-	a.wait.queued(a.Claim, resp)
-	if resp.Position != a.position && !a.impatient {
-		a.moved = time.Now()
+// leasesOf returns the leases of a grant, in the order of a.claims.
+func (a *acquisition) leasesOf(grant *pb.AcquireResponse) []*pb.Lease {
+	if a.isSet() {
+		return grant.Leases
 	}
-	a.position = resp.Position
-	onStall := a.onStall
-	if onStall == nil || time.Since(a.moved) < patience {
-		return nil
-	}
-	a.onStall = nil
-	return onStall(ctx)
+	return []*pb.Lease{grant.Lease}
 }
 
-func (s *Session) acquire(ctx context.Context, a *acquisition) (*Lease, error) {
+// failure returns err as an [*AcquireError]. resp is the last response, or nil.
+func (a *acquisition) failure(resp *pb.AcquireResponse, err error) error {
+	return &AcquireError{Lock: a.lockOf(resp), Response: resp, Err: err}
+}
+
+// queued handles a response that has found the request in a queue.
+func (a *acquisition) queued(resp *pb.AcquireResponse) {
+	if lock := a.lockOf(resp); lock != a.queuedAt {
+		a.leaveQueue(nil)
+		a.queuedAt = lock
+		if a.onQueue != nil {
+			a.onQueue(lock)
+		}
+	}
+	a.wait.queued(a.claim(a.queuedAt), resp)
+}
+
+// leaveQueue makes the last call of [OnWait] for the lock at which the request was queued, if any.
+// leases is nil unless the request has been granted.
+func (a *acquisition) leaveQueue(leases []*Lease) {
+	if a.queuedAt == "" {
+		return
+	}
+	resp := new(pb.AcquireResponse)
+	if i, found := searchLeases(leases, a.queuedAt); found {
+		resp.Status = pb.AcquireStatus_ACQUIRE_STATUS_GRANTED
+		resp.Lease = leases[i].granted
+	}
+	a.wait.notify(a.claim(a.queuedAt), resp)
+}
+
+// acquire returns a lease for each claim of a, in the same order.
+func (s *Session) acquire(ctx context.Context, a *acquisition) ([]*Lease, error) {
 	if err := s.takeTurn(ctx); err != nil {
-		return nil, &AcquireError{Lock: a.lock, Err: err}
+		return nil, a.failure(nil, err)
 	}
 	defer func() { <-s.turn }()
-	a.moved = time.Now()
-	defer s.recordWait(a.moved) // only during the turn, so that concurrent calls count once
+	defer s.recordWait(time.Now()) // only during the turn, so that concurrent calls count once
 
-	l, last, err := s.awaitGrant(ctx, a)
+	leases, last, err := s.awaitGrant(ctx, a)
+	a.leaveQueue(leases)
 	if err != nil {
-		err = &AcquireError{Lock: a.lock, Response: last, Err: err}
-		last = new(pb.AcquireResponse)
+		return nil, a.failure(last, err)
 	}
-	if a.position > 0 {
-		a.wait.notify(a.Claim, last)
-	}
-	return l, err
+	return leases, nil
 }
 
 // heldMode returns the mode of the session's lease on lock, or zero if it knows of none.
@@ -155,18 +187,16 @@ func (s *Session) takeTurn(ctx context.Context) error {
 	}
 	// Send the pending cleanups again instead of waiting for their background retries, so that the
 	// caller sees errors such as ErrPermissionDenied.
-	for _, req := range s.pendingCleanups() {
-		if _, err := s.cleanUp(ctx, req); err != nil {
-			<-s.turn
-			return err
-		}
+	err := sendAll(s.pendingCleanups(), func(req *pb.Request) error { return s.cleanUp(ctx, req) })
+	if err != nil {
+		<-s.turn
 	}
-	return nil
+	return err
 }
 
 // awaitGrant polls until the request has a final status (steps 3 and 4). If it stops polling before
 // that, it cancels the request (step 9). It also returns the last response, if any.
-func (s *Session) awaitGrant(ctx context.Context, a *acquisition) (l *Lease, last *pb.AcquireResponse, err error) {
+func (s *Session) awaitGrant(ctx context.Context, a *acquisition) (_ []*Lease, last *pb.AcquireResponse, _ error) {
 	req := a.request(s.id, s.nextSeq())
 	final := false
 	defer func() {
@@ -176,40 +206,45 @@ func (s *Session) awaitGrant(ctx context.Context, a *acquisition) (l *Lease, las
 	}()
 
 	enclosing := s.enclosingSessions(ctx)
-	needsHolders := a.onWait != nil || len(enclosing) > 0
-	timeout := s.firstPollTimeout(ctx, needsHolders)
+	hasOnWait := slices.ContainsFunc(a.claims, func(c Claim) bool { return c.onWait != nil })
+	noWait := slices.ContainsFunc(a.claims, func(c Claim) bool { return c.noWait })
+	timeout := s.firstPollTimeout(ctx, a.prompt || hasOnWait || len(enclosing) > 0)
 	lateGrants := 0
 	for {
-		r, err := s.sendPoll(ctx, req, a.limit(timeout))
+		if noWait {
+			timeout = 0
+		}
+		r, err := s.sendPoll(ctx, req, a.wait.limit(timeout, hasOnWait))
 		if err != nil {
 			return nil, last, err
 		}
 		timeout = s.pollTimeout()
+		if len(req.Locks) > 0 {
+			// The service now knows the set, so the polls need not repeat it.
+			req = &pb.AcquireRequest{SessionId: s.id, Seq: req.Seq}
+		}
 
 		last = r.GetAcquire()
 		switch last.GetStatus() {
 		case pb.AcquireStatus_ACQUIRE_STATUS_QUEUED:
-			if err := s.client.checkNotNested(ctx, enclosing, req, last); err != nil {
-				return nil, last, err
+			if conflict, err := s.client.checkNotNested(ctx, enclosing, a, last); err != nil {
+				return nil, conflict, err
 			}
-			enclosing = nil // one check is enough
-			if err := a.queued(ctx, last); err != nil {
-				return nil, last, err
-			}
+			a.queued(last)
 		case pb.AcquireStatus_ACQUIRE_STATUS_LOCKED:
 			final = true
-			if err := s.client.checkNotNested(ctx, enclosing, req, last); err != nil {
-				return nil, last, fmt.Errorf("%w: %w", ErrLocked, err)
+			if conflict, err := s.client.checkNotNested(ctx, enclosing, a, last); err != nil {
+				return nil, conflict, fmt.Errorf("%w: %w", ErrLocked, err)
 			}
 			return nil, last, ErrLocked
 		case pb.AcquireStatus_ACQUIRE_STATUS_GRANTED:
-			l, err = s.addLease(s.leaseParent(ctx), req, last.Lease, r.Sent)
+			leases, err := s.addLeases(s.leaseParent(ctx), req.Seq, a.claims, a.leasesOf(last), r.Sent)
 			if err != nil {
 				return nil, last, err
 			}
-			if l != nil {
+			if leases != nil {
 				final = true
-				return l, last, nil
+				return leases, last, nil
 			}
 			// The response is too old to prove that the lease is still held, so poll again.
 			lateGrants++
@@ -223,10 +258,11 @@ func (s *Session) awaitGrant(ctx context.Context, a *acquisition) (l *Lease, las
 		case pb.AcquireStatus_ACQUIRE_STATUS_ALREADY_HELD:
 			final = true
 			const upgrade = "release it, acquire the lock exclusively, and read again"
-			return nil, last, alreadyHeld("this session", upgrade, s.heldMode(req.Lock), req.Mode)
+			c := a.claim(a.lockOf(last))
+			return nil, last, alreadyHeld("this session", upgrade, s.heldMode(c.lock), c)
 		case pb.AcquireStatus_ACQUIRE_STATUS_REPLACED:
 			final = true
-			return nil, last, replacedError(req.Latest, last)
+			return nil, last, replacedError(a.claim(a.lockOf(last)).latest, last)
 		default:
 			err, known := statusErrors[last.GetStatus()]
 			if !known {
@@ -264,9 +300,7 @@ func (s *Session) pollTimeout() time.Duration { return min(s.ttl/3, maxPoll) }
 // sendPoll runs one Acquire call, which the service parks for at most the given time. The call is
 // retried early if a keepalive response shows that the request's status has changed (step 6).
 func (s *Session) sendPoll(ctx context.Context, req *pb.AcquireRequest, parked time.Duration) (transport.Reply, error) {
-	if req.NoWait {
-		parked = 0
-	} else if parked < s.pollTimeout() {
+	if parked < s.pollTimeout() && !req.NoWait {
 		req = proto.CloneOf(req)
 		req.PollTimeout = durationpb.New(parked)
 	}
@@ -290,6 +324,6 @@ func (s *Session) cancelAcquire(seq uint64) {
 	req := &pb.Request{Op: &pb.Request_CancelAcquire{CancelAcquire: cancel}}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.cleanups = append(s.cleanups, req)
+	s.addCleanup(req)
 	s.cleanUpInBackground(req)
 }

@@ -147,7 +147,14 @@ func (b *backlog) endOpen() {
 	b.dispatch()
 }
 
-// beginRequest notes that a job asks the service for one of its locks, until endRequest.
+// isNear reports whether so many jobs are in the service that it soon matters where they wait.
+func (b *backlog) isNear() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.requests >= manyRequests/2
+}
+
+// beginRequest notes that a job waits for a lock in the service, until endRequest.
 func (b *backlog) beginRequest(lock string, t ticket) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -98,7 +98,6 @@ func TestJobsKeepTheirOutcomesDuringABacklog(t *testing.T) {
 		wantEqual(t, "attempts in the process", attempts(ctx, plain, client.ErrLocked, context.DeadlineExceeded), 0)
 		wantEqual(t, "with another lock", attempts(ctx, client.Job{Locks: claims("M")}, nil), 1)
 		wantEqual(t, "nested", attempts(held.Context(), plain, client.ErrAlreadyHeld), 1)
-		wantEqual(t, "with KeepOrder", attempts(ctx, client.Job{Locks: claims("L"), KeepOrder: true}, client.ErrLocked), 1)
 		for _, option := range []client.Option{client.NoWait(), client.MaxQueue(1), client.Latest(1)} {
 			wantEqual(t, "with an option", attempts(ctx, client.Job{Locks: claims("L", option)}, client.ErrLocked), 1)
 		}

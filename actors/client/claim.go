@@ -33,7 +33,7 @@ func Lock(name string, opts ...Option) Claim {
 	return c
 }
 
-// request returns the acquire request for c.
+// request returns the acquire request for c alone.
 func (c Claim) request(sessionID string, seq uint64) *pb.AcquireRequest {
 	req := &pb.AcquireRequest{
 		SessionId: sessionID,
@@ -51,6 +51,24 @@ func (c Claim) request(sessionID string, seq uint64) *pb.AcquireRequest {
 		req.Mode = pb.Mode_MODE_SHARED
 	}
 	return req
+}
+
+// message returns c as a member of a set.
+func (c Claim) message() *pb.Claim {
+	m := &pb.Claim{
+		Lock:     c.lock,
+		NoWait:   c.noWait,
+		MaxQueue: c.maxQueue,
+		Limit:    c.limit,
+		Ttl:      optionalDuration(c.expireAfter),
+		MinHold:  optionalDuration(c.minHold),
+		Latest:   c.latest,
+		Once:     c.once,
+	}
+	if c.shared {
+		m.Mode = pb.Mode_MODE_SHARED
+	}
+	return m
 }
 
 func optionalDuration(d time.Duration) *durationpb.Duration {
@@ -149,4 +167,13 @@ func inNameOrder(claims []Claim) ([]Claim, error) {
 		}
 	}
 	return slices.CompactFunc(claims, func(a, b Claim) bool { return a.lock == b.lock }), nil
+}
+
+// firstLock returns the lock that comes first in the order of a set: by limit, and then by name
+// (N15). claims must not be empty.
+func firstLock(claims []Claim) string {
+	first := slices.MinFunc(claims, func(a, b Claim) int {
+		return cmp.Or(cmp.Compare(a.limit, b.limit), cmp.Compare(a.lock, b.lock))
+	})
+	return first.lock
 }

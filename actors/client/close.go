@@ -164,10 +164,12 @@ func (s *Session) sendClose(expired bool) (*pb.CloseSessionResponse, error) {
 	case s.turn <- struct{}{}: // never drained, because the session has ended
 	case <-ctx.Done():
 	}
-	for _, req := range s.pendingCleanups() {
-		if _, err := send(req); err != nil {
-			return nil, err
-		}
+	err := sendAll(s.pendingCleanups(), func(req *pb.Request) error {
+		_, err := send(req)
+		return err
+	})
+	if err != nil {
+		return nil, err
 	}
 	req := &pb.CloseSessionRequest{SessionId: s.id, Expired: expired}
 	r, err := send(&pb.Request{Op: &pb.Request_CloseSession{CloseSession: req}})

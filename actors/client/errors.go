@@ -71,6 +71,8 @@ var (
 
 // An AcquireError describes a failed acquire.
 type AcquireError struct {
+	// Lock is the lock that the failure is about. It is empty if a job has several locks and the
+	// failure is about none in particular, as when they exceed a limit.
 	Lock string
 	// Response is the last response of the service, or nil. It lists the holders for ErrLocked, the
 	// cycle for ErrDeadlock, and the higher version for ErrReplaced.
@@ -112,6 +114,9 @@ func (e *AcquireError) Error() string {
 	}
 
 	message := fmt.Sprintf("acquire %q: %v", e.Lock, e.Err)
+	if e.Lock == "" {
+		message = fmt.Sprintf("acquire locks: %v", e.Err)
+	}
 	if len(details) > 0 {
 		message += ": " + strings.Join(details, ", ")
 	}

@@ -22,9 +22,9 @@ type Group struct {
 	cancel  context.CancelCauseFunc
 
 	// The remaining fields are guarded by session.mu.
-	leases    []*Lease
-	workEnded bool // see endWork
-	single    bool // set by WithLock, whose work ends with its only lease
+	leases    []*Lease // in name order
+	workEnded bool     // see endWork
+	single    bool     // set by WithLock, whose work ends with its only lease
 	// minHolds has, for each lock, the last lease with a minimum hold that has left the group.
 	minHolds map[string]*Lease
 }
@@ -42,8 +42,7 @@ func (g *Group) Session() *Session { return g.session }
 // the same cause, and when the job is canceled or ends. Releasing one lease does not cancel it.
 func (g *Group) Context() context.Context { return g.ctx }
 
-// Leases returns the group's leases in the order in which they were acquired, which need not be
-// that of their names. To find one, use [Group.Lease].
+// Leases returns the group's leases in the order of their locks' names.
 func (g *Group) Leases() []*Lease {
 	g.session.mu.Lock()
 	defer g.session.mu.Unlock()
@@ -54,10 +53,8 @@ func (g *Group) Leases() []*Lease {
 func (g *Group) Lease(lock string) *Lease {
 	g.session.mu.Lock()
 	defer g.session.mu.Unlock()
-	for _, l := range g.leases {
-		if l.Lock() == lock {
-			return l
-		}
+	if i, found := searchLeases(g.leases, lock); found {
+		return g.leases[i]
 	}
 	return nil
 }
@@ -72,10 +69,10 @@ func (g *Group) Acquire(ctx context.Context, lock string, opts ...Option) (*Leas
 	return g.session.acquireOne(ctx, Lock(lock, opts...), g.acquire)
 }
 
-func (g *Group) acquire(ctx context.Context, a *acquisition) (*Lease, error) {
+func (g *Group) acquire(ctx context.Context, a *acquisition) ([]*Lease, error) {
 	waitCtx, stop := timing.WithCancelOf(ctx, g.ctx)
 	defer stop()
-	l, err := g.session.acquire(waitCtx, a)
+	leases, err := g.session.acquire(waitCtx, a)
 	if failure, ok := errors.AsType[*AcquireError](err); ok {
 		canceledByGroup := ctx.Err() == nil && errors.Is(err, context.Canceled)
 		if canceledByGroup {
@@ -85,11 +82,11 @@ func (g *Group) acquire(ctx context.Context, a *acquisition) (*Lease, error) {
 		}
 		return nil, err
 	}
-	if err := g.add(l); err != nil {
-		_ = l.release(ctx, true) // continues in the background if it fails
-		return nil, &AcquireError{Lock: a.lock, Err: err}
+	if err := g.add(leases); err != nil {
+		_ = abandonAll(ctx, leases) // continues in the background if it fails
+		return nil, a.failure(nil, err)
 	}
-	return l, nil
+	return leases, nil
 }
 
 // awaitMargin waits until every lease has at least half the session's TTL left. A delayed grant may
@@ -123,18 +120,23 @@ func (g *Group) setSingle() {
 	g.single = true
 }
 
-// add adds l to the group, unless the lease or the group has been canceled.
-func (g *Group) add(l *Lease) error {
+// add adds leases to the group, unless one of them or the group has been canceled.
+func (g *Group) add(leases []*Lease) error {
 	g.session.mu.Lock()
 	defer g.session.mu.Unlock()
-	if l.ctx.Err() != nil {
-		return context.Cause(l.ctx)
+	for _, l := range leases {
+		if l.ctx.Err() != nil {
+			return context.Cause(l.ctx)
+		}
 	}
 	if g.ctx.Err() != nil {
 		return context.Cause(g.ctx)
 	}
-	l.group = g
-	g.leases = append(g.leases, l)
+	for _, l := range leases {
+		l.group = g
+		i, _ := searchLeases(g.leases, l.Lock())
+		g.leases = slices.Insert(g.leases, i, l)
+	}
 	return nil
 }
 
@@ -145,13 +147,18 @@ func (g *Group) Abandon(ctx context.Context) error {
 	// Stop all leases before releasing any. Otherwise a slow release could let another lease
 	// expire, and that lease would be reported as lost.
 	_ = g.stop() // each release reports its own loss
+	return abandonAll(ctx, g.Leases())
+}
 
-	// Release in reverse order, so that a waiter that acquires the locks in the same order finds
-	// the later ones free.
-	var errs []error
-	for _, l := range slices.Backward(g.Leases()) {
-		errs = append(errs, l.release(ctx, true))
-	}
+// abandonAll releases leases without leaving minimum holds, and joins the errors. The leases must be
+// in name order.
+func abandonAll(ctx context.Context, leases []*Lease) error {
+	errs := make([]error, len(leases))
+	_ = sendAll(leases, func(l *Lease) error {
+		i, _ := searchLeases(leases, l.Lock())
+		errs[i] = l.release(ctx, true)
+		return nil
+	})
 	return errors.Join(errs...)
 }
 

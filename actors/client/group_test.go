@@ -243,7 +243,7 @@ func TestRunStartsOverAfterDeadlock(t *testing.T) {
 			wantError(t, err, nil)
 			wantError(t, older.Close(), nil)
 		})
-		g, _ := startWork(t, c, claims("A B")...)
+		g, _ := startWork(t, c, claims("A B", client.MaxQueue(1))...) // so that it keeps A
 		wantEqual(t, "token of A", g.Lease("A").Token(), 3)
 		wantEqual(t, "token of B", g.Lease("B").Token(), 2)
 		wantEqual(t, "lease on C", g.Lease("C"), nil)
@@ -272,7 +272,7 @@ func TestGroupSharesNoSliceWithItsCaller(t *testing.T) {
 	})
 }
 
-func TestAbandonStopsAllLeasesAndReleasesInReverse(t *testing.T) {
+func TestAbandonStopsAllLeasesBeforeItReleasesAny(t *testing.T) {
 	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
 		g, _ := startWork(t, spy.client, claims("A B C", client.MinHold(time.Hour))...)
 		spy.on("release", func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
@@ -280,8 +280,9 @@ func TestAbandonStopsAllLeasesAndReleasesInReverse(t *testing.T) {
 			return transportOf(spy.engine).RoundTrip(ctx, req)
 		})
 		check(t, g.Abandon(t.Context()))
-		wantEndings(t, c, "C CAUSE_RELEASED", "B CAUSE_RELEASED", "A CAUSE_RELEASED")
-		wantLock(t, c, "A", "")
+		for _, l := range g.Leases() {
+			wantLock(t, c, l.Lock(), "")
+		}
 		wantOtherError(t, context.Cause(g.Context()), client.ErrLeaseLost)
 	})
 }
@@ -292,7 +293,7 @@ func TestGroupReportsEveryLoss(t *testing.T) {
 		g.Lease("C").Expire()
 		g.Lease("A").Expire()
 		wantEqual(t, "cause", context.Cause(g.Context()), context.Cause(g.Lease("C").Context()))
-		wantMessage(t, g.Abandon(t.Context()), `^lock "C".*\nlock "A".*$`)
+		wantMessage(t, g.Abandon(t.Context()), `^lock "A".*\nlock "C".*$`)
 		for _, l := range g.Leases() {
 			wantLock(t, c, l.Lock(), "")
 		}

@@ -12,17 +12,11 @@ type Job struct {
 	// the program.
 	Name string
 
-	// Locks are acquired before the work begins, each with its own options; see [Lock]. Jobs that
-	// declare all their locks here never deadlock with each other. A job whose wait stalls yields
-	// the locks that it already has, and acquires them again later.
+	// Locks are granted together before the work begins, each with its own options; see [Lock]. Jobs
+	// that declare all their locks here never deadlock with each other. A waiting job holds none of
+	// them, unless it has changed queues 16 times or one has [NoWait], [MaxQueue] or [Latest].
 	// Identical claims count once, and different claims on one lock are [ErrInvalidArgument].
 	Locks []Claim
-
-	// KeepOrder makes the job acquire its locks in name order and keep them while it waits, so that
-	// later jobs with the same locks cannot overtake it. The price is that one slow job can hold up
-	// many unrelated ones. The job also goes straight to the service's queues, whereas others wait in
-	// this process once about a thousand are queued. [NoWait], [MaxQueue] and [Latest] imply it.
-	KeepOrder bool
 
 	// Wait limits the time until the work begins, including the time to reach the service. It never
 	// limits the work, and starts anew if the work is repeated. Zero means no limit; to not wait at
@@ -70,7 +64,8 @@ type Result struct {
 //
 // Run calls work again only if work has acquired a further lock, has become a deadlock victim as a
 // result, and has returned an error. Nothing is rolled back, so such work must be safe to repeat.
-// Before the work begins, Run also starts over if its session or a lease expires.
+// Before the work begins, Run also starts over after a deadlock, or if its session or a lease
+// expires.
 //
 // If the work has started, Run returns its error, which is joined with [ErrLeaseLost] if the work
 // may have been unprotected. The error matches [ErrNotRecorded] if [Once] could not record a
@@ -80,11 +75,12 @@ type Result struct {
 //
 //   - [ErrLocked] if a lock was busy, and [NoWait], [MaxQueue] or a deadline ended the wait;
 //   - [context.DeadlineExceeded] if job.Wait or the deadline of ctx passed, or if the service keeps
-//     taking over half of job.TTL, or a third of an [ExpireAfter], to respond;
+//     taking over half of job.TTL or of an [ExpireAfter] to respond;
 //   - [context.Canceled] if ctx was canceled;
 //   - [ErrReplaced] if a higher version of [Latest] is waiting or has had the lock;
 //   - [ErrRevoked] if an operator stopped the job;
 //   - [ErrAlreadyHeld] if ctx is that of another job's work, and that job holds the lock;
+//   - [ErrLimitExceeded] if the locks exceed a limit of the service, which the error names;
 //   - [ErrInvalidArgument], [ErrClosed] or a rejection by the service, as for any call.
 //
 // If ctx carries an OpenTelemetry span, Run adds a child span named "lkactor.wait", which lasts

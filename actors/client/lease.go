@@ -45,7 +45,7 @@ type Lease struct {
 	group    *Group        // or nil
 	lost     error
 	timedOut bool // it is lost because it was not extended in time (N7)
-	released bool // it has been released, abandoned or yielded
+	released bool // it has been released or abandoned
 	kept     bool // see keepUntilClose
 }
 
@@ -56,25 +56,31 @@ func localDeadline(l *pb.Lease, sent time.Time) time.Time {
 	return sent.Add(remaining - remaining/1000)
 }
 
-// addLease starts tracking a granted lease. It returns nil and no error if the response is too old
-// to prove that the lease is still held.
-func (s *Session) addLease(
-	parent context.Context, req *pb.AcquireRequest, granted *pb.Lease, sent time.Time,
-) (*Lease, error) {
-	if granted.GetRevoked() {
-		return nil, fmt.Errorf("%w: %w", ErrLeaseLost, ErrRevoked)
+// addLeases starts tracking the leases that request seq has been granted for claims, which are in
+// the same order. It adds all or none. It returns nil and no error if the response is too old to
+// prove that they are still held.
+func (s *Session) addLeases(
+	parent context.Context, seq uint64, claims []Claim, granted []*pb.Lease, sent time.Time,
+) ([]*Lease, error) {
+	if len(granted) != len(claims) {
+		return nil, fmt.Errorf("the service has granted %d leases for %d locks", len(granted), len(claims))
 	}
-	ttl := cmp.Or(req.Ttl.AsDuration(), s.ttl)
-	duration := min(granted.GetRemaining().AsDuration(), ttl)
-	l := &Lease{
-		session:  s,
-		seq:      req.Seq,
-		granted:  granted,
-		ownTTL:   req.Ttl.AsDuration() > 0,
-		minHold:  req.MinHold.AsDuration() > 0,
-		once:     req.Once,
-		margin:   min(duration/20, maxMargin),
-		deadline: localDeadline(granted, sent),
+	leases := make([]*Lease, len(claims))
+	for i, c := range claims {
+		if granted[i].GetRevoked() {
+			return nil, fmt.Errorf("%w: %w", ErrLeaseLost, ErrRevoked)
+		}
+		duration := min(granted[i].GetRemaining().AsDuration(), cmp.Or(c.expireAfter, s.ttl))
+		leases[i] = &Lease{
+			session:  s,
+			seq:      seq,
+			granted:  granted[i],
+			ownTTL:   c.expireAfter > 0,
+			minHold:  c.minHold > 0,
+			once:     c.once,
+			margin:   min(duration/20, maxMargin),
+			deadline: localDeadline(granted[i], sent),
+		}
 	}
 
 	s.mu.Lock()
@@ -82,20 +88,29 @@ func (s *Session) addLease(
 	if s.closing {
 		return nil, ErrClosed
 	}
-	usable := time.Until(l.deadline) - l.margin
-	if s.ctx.Err() != nil || usable <= 0 {
+	tooOld := slices.ContainsFunc(leases, func(l *Lease) bool { return l.usable() <= 0 })
+	if s.ctx.Err() != nil || tooOld {
 		// While the session is open, this returns (nil, nil), which tells the caller that the grant
 		// is too old to use and that it must poll again.
 		return nil, s.Err()
 	}
-	if previous := s.leases[req.Lock]; previous != nil {
-		// The service would have answered ALREADY_HELD if it still had that lease (N5).
-		previous.ended()
+	for _, l := range leases {
+		if previous := s.leases[l.Lock()]; previous != nil {
+			// The service would have answered ALREADY_HELD if it still had that lease (N5).
+			previous.ended()
+		}
+		l.ctx, l.cancel = context.WithCancelCause(parent)
+		l.timer = time.AfterFunc(l.usable(), l.onTimer)
+		s.leases[l.Lock()] = l
 	}
-	l.ctx, l.cancel = context.WithCancelCause(parent)
-	l.timer = time.AfterFunc(usable, l.onTimer)
-	s.leases[req.Lock] = l
-	return l, nil
+	return leases, nil
+}
+
+// searchLeases is a binary search for lock among leases, which are in name order.
+func searchLeases(leases []*Lease, lock string) (i int, found bool) {
+	return slices.BinarySearchFunc(leases, lock, func(l *Lease, lock string) int {
+		return cmp.Compare(l.Lock(), lock)
+	})
 }
 
 // Lock returns the name of the lock.
@@ -245,12 +260,12 @@ func (l *Lease) release(ctx context.Context, skipMinHold bool) error {
 	req := l.queueRelease(skipMinHold)
 	s.mu.Unlock()
 
-	_, err := s.cleanUp(ctx, req)
+	err := s.cleanUp(ctx, req)
 	if err != nil && context.Cause(ctx) == errReleased {
 		// The caller has passed the context of its work, which the release itself has canceled.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.closeTimeout())
 		defer cancel()
-		_, err = s.cleanUp(ctx, req)
+		err = s.cleanUp(ctx, req)
 	}
 	if err != nil && s.ctx.Err() == nil {
 		s.cleanUpInBackground(req)
@@ -310,10 +325,13 @@ func (l *Lease) update(state *pb.Lease, sent time.Time) {
 	}
 }
 
+// usable returns the time until the holder must stop.
+func (l *Lease) usable() time.Duration { return time.Until(l.deadline) - l.margin }
+
 // checkExpiry marks the lease lost if its time is up. Callers cannot rely on the timer for that,
 // because it may fire late after the process has stalled.
 func (l *Lease) checkExpiry() {
-	if time.Until(l.deadline) <= l.margin {
+	if l.usable() <= 0 {
 		l.expire()
 	}
 }
@@ -390,7 +408,8 @@ func (l *Lease) leaveGroup() {
 	if g == nil || g.single || l.ctx.Err() != nil {
 		return
 	}
-	g.leases = slices.DeleteFunc(g.leases, func(member *Lease) bool { return member == l })
+	i, _ := searchLeases(g.leases, l.Lock())
+	g.leases = slices.Delete(g.leases, i, i+1)
 	l.group = nil
 	if l.minHold {
 		if g.minHolds == nil {
@@ -429,6 +448,6 @@ func (l *Lease) queueRelease(skipMinHold bool) *pb.Request {
 		Expired:     l.timedOut,
 	}
 	req := &pb.Request{Op: &pb.Request_Release{Release: release}}
-	s.cleanups = append(s.cleanups, req)
+	s.addCleanup(req)
 	return req
 }

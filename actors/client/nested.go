@@ -40,38 +40,78 @@ func (s *Session) enclosingSessions(ctx context.Context) []string {
 	return ids
 }
 
-// checkNotNested returns an error that matches ErrAlreadyHeld if one of the enclosing sessions
-// holds the lock, given a response that did not grant it.
+// checkNotNested returns an error that matches ErrAlreadyHeld if a would wait for one of the
+// enclosing sessions, given a response that did not grant it. With an error, it returns the response
+// that describes the lock in question.
 func (c *Client) checkNotNested(
-	ctx context.Context, enclosing []string, req *pb.AcquireRequest, resp *pb.AcquireResponse,
-) error {
+	ctx context.Context, enclosing []string, a *acquisition, resp *pb.AcquireResponse,
+) (*pb.AcquireResponse, error) {
+	lock := a.lockOf(resp)
+	if lock == a.queuedAt {
+		return resp, nil // one check for each queue is enough
+	}
 	for _, id := range enclosing {
-		holds, err := c.holds(ctx, id, req.Lock, resp)
+		holds, err := c.holds(ctx, id, lock, resp)
 		if err != nil {
-			return err
+			return resp, err
 		}
-		if !holds {
+		if holds {
+			return resp, c.nestedError(id, a.claim(lock), resp)
+		}
+		if !a.isSet() || a.queuedAt != "" {
 			continue
 		}
-		holder := "an enclosing call"
-		upgrade := "make that call acquire the lock exclusively"
-		if slices.Contains(c.parents, id) {
-			holder = "a parent 'lkactor run' or 'lkactor acquire'"
-			upgrade = fmt.Sprintf("give the parent --lock %q", req.Lock)
+		// A set could wait here for hours before it reaches the lock that it can never have.
+		conflict, err := c.findConflict(ctx, id, a)
+		if err != nil {
+			return resp, err
 		}
-		var held pb.Mode
-		if len(resp.Holders) > 0 {
-			held = resp.Holders[0].GetLease().GetMode() // all holders have the same mode
+		if conflict != nil {
+			return conflict, c.nestedError(id, a.claim(conflict.Lock), conflict)
 		}
-		return alreadyHeld(holder, upgrade, held, req.Mode)
 	}
-	return nil
+	return resp, nil
+}
+
+// findConflict returns the refusal that a lease of the given session would cause for a claim of a,
+// or nil if there is no such lease.
+func (c *Client) findConflict(ctx context.Context, id string, a *acquisition) (*pb.AcquireResponse, error) {
+	session, err := c.getEnclosing(ctx, id)
+	for _, l := range session.GetLeases() {
+		claim := a.claim(l.Lock)
+		compatible := claim.shared && claim.limit != 1 && l.Mode == pb.Mode_MODE_SHARED
+		if claim.lock != "" && !compatible {
+			return &pb.AcquireResponse{
+				Status:      pb.AcquireStatus_ACQUIRE_STATUS_LOCKED,
+				Lock:        l.Lock,
+				Holders:     []*pb.Holder{{Session: session.Info, Lease: l}},
+				HolderCount: 1,
+			}, nil
+		}
+	}
+	return nil, err
+}
+
+// nestedError returns the error for a claim whose lock an enclosing session holds. resp describes
+// that lock.
+func (c *Client) nestedError(id string, claim Claim, resp *pb.AcquireResponse) error {
+	holder := "an enclosing call"
+	upgrade := "make that call acquire the lock exclusively"
+	if slices.Contains(c.parents, id) {
+		holder = "a parent 'lkactor run' or 'lkactor acquire'"
+		upgrade = fmt.Sprintf("give the parent --lock %q", claim.lock)
+	}
+	var held pb.Mode
+	if len(resp.Holders) > 0 {
+		held = resp.Holders[0].GetLease().GetMode() // all holders have the same mode
+	}
+	return alreadyHeld(holder, upgrade, held, claim)
 }
 
 // alreadyHeld returns the error for a request that would wait for its own caller, the holder.
 // upgrade says how to get an exclusive lease if the holder has a shared one.
-func alreadyHeld(holder, upgrade string, held, wanted pb.Mode) error {
-	if held == pb.Mode_MODE_SHARED && wanted != pb.Mode_MODE_SHARED {
+func alreadyHeld(holder, upgrade string, held pb.Mode, wanted Claim) error {
+	if held == pb.Mode_MODE_SHARED && !wanted.shared {
 		return fmt.Errorf("%w by %s, and a shared lease cannot be upgraded: %s", ErrAlreadyHeld, holder, upgrade)
 	}
 	return fmt.Errorf("%w by %s, and locks are not reentrant", ErrAlreadyHeld, holder)
@@ -85,13 +125,19 @@ func (c *Client) holds(ctx context.Context, id, lock string, resp *pb.AcquireRes
 	if listed || listsAll {
 		return listed, nil
 	}
-	session, err := c.GetSession(ctx, id)
-	// The session may have ended, or belong to another cluster or user.
-	if errors.Is(err, ErrSessionNotFound) || errors.Is(err, ErrPermissionDenied) {
-		return false, nil
-	}
+	session, err := c.getEnclosing(ctx, id)
 	isLock := func(l *pb.Lease) bool { return l.Lock == lock }
 	return slices.ContainsFunc(session.GetLeases(), isLock), err
+}
+
+// getEnclosing is like GetSession, but returns nil and no error for a session that has ended, or
+// belongs to another cluster or user.
+func (c *Client) getEnclosing(ctx context.Context, id string) (*pb.Session, error) {
+	session, err := c.GetSession(ctx, id)
+	if errors.Is(err, ErrSessionNotFound) || errors.Is(err, ErrPermissionDenied) {
+		return nil, nil
+	}
+	return session, err
 }
 
 // leaseParent returns the parent of the context of a lease or group that is acquired with ctx. It

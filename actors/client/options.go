@@ -106,8 +106,7 @@ func MaxQueue(n uint32) Option {
 // extends it. Use it to take the lock away from work that hangs. d is between 1 ms and 24 h. By
 // default a lease lasts as long as its session; see the TTL of a [Job].
 //
-// While a job waits for its other Locks, the client renews the lease every d/4 or 5 s, whichever is
-// less. So the work has d from the last of those renewals, however long the wait was.
+// For the Locks of a job, d counts from the moment when it has them all.
 func ExpireAfter(d time.Duration) Option {
 	return func(o *acquireOptions) { o.expireAfter = d }
 }
@@ -129,7 +128,8 @@ func MinHold(d time.Duration) Option {
 // that it has granted; "lkactor latest" shows and resets it.
 //
 // Latest requires an exclusive lock, and no lock of the job may have [NoWait] or [MaxQueue]. Jobs
-// replace each other only once they reach this lock, so its name should sort before their others.
+// replace each other only once they reach this lock, so its name should sort before those of their
+// other locks. Locks with a [Limit] come last, whatever their names.
 func Latest(version int64) Option {
 	return func(o *acquireOptions) {
 		o.hasLatest = true
@@ -160,7 +160,9 @@ func Once(value string) Option {
 // holders and a positive Position. When the request leaves the queue, it calls fn once more with a
 // zero Position, and with the Lease if the lock was granted.
 //
-// A job can yield that lease and queue again. waited is the job's whole wait so far.
+// A job with several locks waits in one queue at a time, and may return to one. Each call goes to
+// the fn of the lock that it is about, so give the option to all of them. The client learns of a
+// move with its next poll. waited is the job's whole wait so far.
 //
 // fn runs on the goroutine that acquires the lock, and must not block.
 func OnWait(fn func(lock string, waited time.Duration, resp *AcquireResponse)) Option {

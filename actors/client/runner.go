@@ -98,12 +98,11 @@ func (r *runner) begin(ctx context.Context) (*Group, error) {
 	}
 
 	w := r.client.newWait(r.job.Name, cmp.Or(r.job.TTL, defaultSessionTTL))
-	ga := &gatherer{claims: r.job.Locks, ordered: keepsOrder(&r.job), wait: w, ticket: r.ticket}
 	slowAttempts := 0
 	for {
-		g, err := r.attempt(ctx, waitCtx, ga)
+		g, err := r.attempt(ctx, waitCtx, w)
 		if err == nil {
-			w.succeeded(g.Leases()...)
+			w.succeeded(g.Leases())
 			return g, nil
 		}
 		// The cause of ctx may be the loss or deadlock of an enclosing job, so check that first.
@@ -139,8 +138,7 @@ func (r *runner) checkLatency() error {
 			context.DeadlineExceeded, latency.Round(time.Millisecond), d, setting)
 	}
 	for _, c := range r.job.Locks {
-		// It must cover two responses and the pause of keepRenewing.
-		if c.expireAfter > 0 && latency > c.expireAfter/3 {
+		if c.expireAfter > 0 && latency > c.expireAfter/2 {
 			return tooShort("ExpireAfter", c.expireAfter)
 		}
 	}
@@ -158,11 +156,11 @@ func isExpiry(err error) bool {
 }
 
 // attempt tries once to acquire the job's locks. ctx is for the work, and waitCtx limits this call.
-func (r *runner) attempt(ctx, waitCtx context.Context, ga *gatherer) (*Group, error) {
+func (r *runner) attempt(ctx, waitCtx context.Context, w *wait) (*Group, error) {
 	if waitCtx.Err() != nil {
 		return nil, timing.ContextError(waitCtx)
 	}
-	if err := r.ensureSession(waitCtx, ga); err != nil {
+	if err := r.ensureSession(waitCtx, w); err != nil {
 		return nil, err
 	}
 	r.result.Attempts++
@@ -171,7 +169,7 @@ func (r *runner) attempt(ctx, waitCtx context.Context, ga *gatherer) (*Group, er
 		g.cancel(err)
 		return nil, err
 	}
-	err := ga.gather(waitCtx, g)
+	err := r.acquire(waitCtx, g, w)
 	if err == nil {
 		err = g.awaitMargin(waitCtx)
 	}
@@ -183,21 +181,50 @@ func (r *runner) attempt(ctx, waitCtx context.Context, ga *gatherer) (*Group, er
 	return g, nil
 }
 
+// acquire adds the job's locks to the empty group g, with one request (N15).
+func (r *runner) acquire(ctx context.Context, g *Group, w *wait) error {
+	if len(r.job.Locks) == 0 {
+		return nil
+	}
+	// The backlog counts the request at the lock where it was last seen. Until a poll returns, that is
+	// its first lock. Counting it at a pool would hold back jobs that could run while that is idle.
+	b := r.client.backlog
+	counted := firstLock(r.job.Locks)
+	b.beginRequest(counted, r.ticket)
+	defer func() { b.endRequest(counted, r.ticket) }()
+	recount := func(lock string) {
+		if lock != counted {
+			b.beginRequest(lock, r.ticket)
+			b.endRequest(counted, r.ticket)
+			counted = lock
+		}
+	}
+	a := &acquisition{claims: r.job.Locks, wait: w, onQueue: recount}
+	// Otherwise a whole burst could enter the service before the first poll reveals the crowded lock.
+	a.prompt = a.isSet() && b.isNear()
+	_, err := g.acquire(ctx, a)
+	return err
+}
+
+// needsQueue reports whether c has an option that acts on the service's queue, so that its job must
+// not wait in the backlog.
+func needsQueue(c Claim) bool { return c.mayRefuse() || c.hasLatest }
+
 // ensureSession opens a session if the job has none, or if the service has ended it.
-func (r *runner) ensureSession(ctx context.Context, ga *gatherer) error {
+func (r *runner) ensureSession(ctx context.Context, w *wait) error {
 	if r.session != nil && !errors.Is(r.session.Err(), ErrSessionNotFound) {
 		return nil
 	}
 	e := &entrant{ticket: r.ticket, log: r.job.Logger}
 	// A nested job may be waiting for its own caller, which only the service can reveal.
-	if !ga.ordered && !isNested(ctx) {
+	if !slices.ContainsFunc(r.job.Locks, needsQueue) && !isNested(ctx) {
 		e.claims = r.job.Locks
 	}
 	options := sessionOptions{ttl: r.job.TTL, metadata: r.job.Metadata}
 	start := time.Now()
 	s, err := r.client.open(ctx, options.request(r.job.Name), e)
 	if e.lock != "" && !r.client.backlog.inOutage() {
-		ga.wait.busy(e.lock, nil)
+		w.busy(e.lock, nil)
 	}
 	r.result.Waited += time.Since(start)
 	if err != nil {

@@ -149,7 +149,7 @@ func TestVictimWarnsOnceAtItsTenthAbort(t *testing.T) {
 				older := open(t, c, "older")
 				b := acquire(t, older, "B")
 				result := inBackground(func() error {
-					job := client.Job{Name: "victim", Locks: claims(declared), KeepOrder: true}
+					job := client.Job{Name: "victim", Locks: claims(declared, client.MaxQueue(9))} // so that it keeps A
 					_, err := spy.client.Run(t.Context(), job, func(ctx context.Context, g *client.Group) (err error) {
 						if g.Lease("B") == nil {
 							_, err = g.Acquire(ctx, "B")

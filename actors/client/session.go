@@ -5,23 +5,30 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/leasekeeper/lkactor/actors/client/transport"
 	"github.com/leasekeeper/lkactor/actors/internal/timing"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-const defaultSessionTTL = 15 * time.Second // N1
+const (
+	defaultSessionTTL = 15 * time.Second // N1
+	// maxParallelCleanups limits the releases that one call sends at once.
+	maxParallelCleanups = 512
+)
 
 // A Session holds leases and keeps them alive until it is closed. It survives lost connections and
 // leader changes. If the process dies or stalls, the session expires after its TTL.
 //
-// A Session is safe for concurrent use, but it waits for one lock at a time and is the unit of
-// deadlock detection. [Client.Run] opens one for each job, so you need your own only for leases
-// that do not begin and end with a function.
+// A Session is safe for concurrent use, but it has one acquire in progress at a time and is the
+// unit of deadlock detection. [Client.Run] opens one for each job, so you need your own only for
+// leases that do not begin and end with a function.
 type Session struct {
 	client *Client
 	id     string
@@ -46,9 +53,9 @@ type Session struct {
 	// unreported is the last lease that was found to be revoked by force after its context had been
 	// canceled. Close reports it.
 	unreported *Lease
-	// cleanups lists the unacknowledged Release and CancelAcquire requests. No acquire is sent
-	// until the list is empty, so its length is bounded by the number of leases.
-	cleanups []*pb.Request
+	// cleanups has the unacknowledged Release and CancelAcquire requests. No acquire is sent
+	// until it is empty, so its size is bounded by the number of leases.
+	cleanups map[*pb.Request]struct{}
 }
 
 // NewSession opens a session. The name is a label for lists and errors and need not be unique. ctx
@@ -241,27 +248,44 @@ func (s *Session) checkDeadlock(seq uint64, status pb.AcquireStatus) {
 func (s *Session) pendingCleanups() []*pb.Request {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.Clone(s.cleanups)
+	return slices.Collect(maps.Keys(s.cleanups))
+}
+
+// addCleanup adds req to s.cleanups. The caller must hold mu.
+func (s *Session) addCleanup(req *pb.Request) {
+	if s.cleanups == nil {
+		s.cleanups = make(map[*pb.Request]struct{})
+	}
+	s.cleanups[req] = struct{}{}
+}
+
+// sendAll calls send for all items in parallel, and returns the first error. With one round trip
+// after another, a job with many locks could not release them before Close gives up.
+func sendAll[T any](items []T, send func(T) error) error {
+	var calls errgroup.Group
+	calls.SetLimit(maxParallelCleanups)
+	for _, item := range items {
+		calls.Go(func() error { return send(item) })
+	}
+	return calls.Wait()
 }
 
 // cleanUp sends a request from s.cleanups and removes it once it is acknowledged. Several
 // goroutines may send the same request.
-func (s *Session) cleanUp(ctx context.Context, req *pb.Request) (*pb.Response, error) {
+func (s *Session) cleanUp(ctx context.Context, req *pb.Request) error {
 	r, err := s.do(ctx, req)
 	// STALE_REQUEST counts as success. The service returns it for a CancelAcquire if another copy
 	// of the request was acknowledged and the session's next acquire has already arrived.
 	if err != nil && transport.ReasonOf(err) != pb.Reason_REASON_STALE_REQUEST {
-		return nil, err
+		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if cancel := req.GetCancelAcquire(); cancel != nil {
 		s.checkDeadlock(cancel.Seq, r.GetCancelAcquire().GetStatus())
 	}
-	if i := slices.Index(s.cleanups, req); i >= 0 {
-		s.cleanups = slices.Delete(s.cleanups, i, i+1)
-	}
-	return r.Response, nil
+	delete(s.cleanups, req)
+	return nil
 }
 
 // cleanUpInBackground repeats cleanUp, even after a rejection, until it succeeds or the session
@@ -269,7 +293,7 @@ func (s *Session) cleanUp(ctx context.Context, req *pb.Request) (*pb.Response, e
 func (s *Session) cleanUpInBackground(req *pb.Request) {
 	go func() {
 		for {
-			_, err := s.cleanUp(context.Background(), req)
+			err := s.cleanUp(context.Background(), req)
 			if err == nil || !timing.Sleep(s.ctx, s.retryAfter()) {
 				return
 			}

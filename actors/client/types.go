@@ -110,8 +110,8 @@ const (
 	CauseReplaced Cause = pb.Cause_CAUSE_REPLACED
 	// CauseDone means that the work had already succeeded for the request's value; see [Once].
 	CauseDone Cause = pb.Cause_CAUSE_DONE
-	// CauseYielded means that a job gave up a lease unused, while it waited for another lock.
-	CauseYielded Cause = pb.Cause_CAUSE_YIELDED
+	// CauseMoved means that a job with several locks has left a queue to wait in another.
+	CauseMoved Cause = pb.Cause_CAUSE_MOVED
 )
 
 // An Error is a failure that the service reported, with a [Reason] and a message. See [pb.Error]

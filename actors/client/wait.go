@@ -14,7 +14,7 @@ import (
 // longWait is how long a caller waits before the client reports who holds the lock.
 const longWait = 3 * time.Second
 
-// A wait is the time until a caller has its locks. For a job it spans many requests, and possibly
+// A wait is the time until a caller has its locks. For a job it spans all attempts, and possibly
 // several sessions. It is logged once if it takes long.
 type wait struct {
 	log     *slog.Logger // nil unless the client's logger accepts level Info
@@ -40,8 +40,8 @@ func (c *Client) newWait(session string, ttl time.Duration) *wait {
 }
 
 // limit shortens the timeout of a poll, so that it returns the current holders after longWait.
-func (w *wait) limit(c Claim, timeout time.Duration) time.Duration {
-	hasListener := w.log != nil || c.onWait != nil
+func (w *wait) limit(timeout time.Duration, hasOnWait bool) time.Duration {
+	hasListener := w.log != nil || hasOnWait
 	if w.longLock != "" || !hasListener {
 		return timeout
 	}
@@ -76,7 +76,7 @@ func (w *wait) notify(c Claim, resp *pb.AcquireResponse) {
 }
 
 // succeeded reports that the caller has all its leases.
-func (w *wait) succeeded(leases ...*Lease) {
+func (w *wait) succeeded(leases []*Lease) {
 	for _, l := range leases {
 		if w.log != nil && l.Lock() == w.longLock {
 			w.log.Info("acquired a lock", "session", w.session, "lock", l.Lock(),

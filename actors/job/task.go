@@ -14,12 +14,11 @@ import (
 // A Task is a piece of work and the locks that it needs. Exactly one of Func and Actor must be set.
 type Task struct {
 	// These are as in [client.Job], and all are optional.
-	Name      string            // labels the session and the [Done]; it need not be unique
-	Locks     []client.Claim    // acquired before the work begins; see [client.Lock]
-	KeepOrder bool              // keeps later jobs from overtaking this one
-	Wait      time.Duration     // limits the time until the work begins, but never the work
-	TTL       time.Duration     // how long the locks stay held if this process dies
-	Metadata  map[string]string // further labels of the session
+	Name     string            // labels the session and the [Done]; it need not be unique
+	Locks    []client.Claim    // acquired before the work begins; see [client.Lock]
+	Wait     time.Duration     // limits the time until the work begins, but never the work
+	TTL      time.Duration     // how long the locks stay held if this process dies
+	Metadata map[string]string // further labels of the session
 
 	// Context, if not nil, is the parent of the work's context, so the work gets its values, such
 	// as a trace. Canceling it stops the job, which still sends [Done]. For a job that must outlive
@@ -67,13 +66,12 @@ type Task struct {
 
 func (t *Task) job(log *slog.Logger) client.Job {
 	return client.Job{
-		Name:      t.Name,
-		Locks:     t.Locks,
-		KeepOrder: t.KeepOrder,
-		Wait:      t.Wait,
-		TTL:       t.TTL,
-		Metadata:  t.Metadata,
-		Logger:    log,
+		Name:     t.Name,
+		Locks:    t.Locks,
+		Wait:     t.Wait,
+		TTL:      t.TTL,
+		Metadata: t.Metadata,
+		Logger:   log,
 	}
 }
 

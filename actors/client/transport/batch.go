@@ -17,7 +17,9 @@ import (
 )
 
 const (
-	maxRequestBytes  = 256 << 10
+	// maxBodyBytes is the server's limit request_bytes. A request must fit into it even as a batch.
+	maxBodyBytes     = 1 << 20
+	maxRequestBytes  = maxBodyBytes - itemOverhead
 	maxBatchRequests = 1024
 	// maxSessionBatchBytes keeps a batch small enough for the capacity that the server reserves for
 	// existing sessions. maxBulkBatchBytes applies to writes. A larger request is sent alone.

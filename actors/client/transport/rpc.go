@@ -174,8 +174,15 @@ func retryAfterOf(err error) time.Duration {
 // encodedSize returns the size of req in bytes. It rejects a request that cannot be sent, which
 // would otherwise fail its whole batch.
 func encodedSize(req *pb.Request) (int, *pb.Error) {
-	if data, err := proto.Marshal(req); err == nil && len(data) <= maxRequestBytes {
+	data, err := proto.Marshal(req)
+	if err == nil && len(data) <= maxRequestBytes {
 		return len(data), nil
+	}
+	if locks := req.GetAcquire().GetLocks(); err == nil && len(locks) > 0 {
+		tooLarge := pb.Errorf(pb.Reason_REASON_LIMIT_EXCEEDED, "the request for %d locks exceeds the "+
+			"request_bytes limit of %d; use fewer locks or shorter names", len(locks), maxBodyBytes)
+		tooLarge.Field = "request_bytes"
+		return 0, tooLarge
 	}
 
 	// Encode the fields one at a time to find the invalid one.

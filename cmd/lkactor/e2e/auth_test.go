@@ -14,7 +14,7 @@ func TestCommandsWithPrefixRole(t *testing.T) {
 	sh.run("lkactor key create ops --role admin >ops; lkactor key create team --role admin:a/ >team", 0, "")
 	sh.serve("--memory")
 	sh.holder("--name hidden --lock secret")
-	sh.waiter("loader", "--keep-order --lock a/1 --lock secret")
+	sh.waiter("loader", "--max-queue 9 --lock a/1 --lock secret")
 	sh.waiter("report", "--lock a/1")
 
 	sh.env = append(sh.env, "LKACTOR_API_KEY_FILE=team")

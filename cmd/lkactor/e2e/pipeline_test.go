@@ -166,7 +166,7 @@ func TestPipelineSurvivesCancellation(t *testing.T) {
 			first.run(first.acquire, 0, "")
 			p := newPipeline(sh, "2")
 			// It holds the lock "also" while it waits.
-			step := p.startStep(strings.Replace(p.acquire, "--lock", "--keep-order --lock also --lock", 1))
+			step := p.startStep(strings.Replace(p.acquire, "--lock", "--max-queue 9 --lock also --lock", 1))
 			sh.await("lkactor locks", "waiting")
 			cancel(step)
 			step.wait() // until acquire has closed its standard error

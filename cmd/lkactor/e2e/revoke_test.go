@@ -12,7 +12,7 @@ func TestWhyAndRevoke(t *testing.T) {
 	loader := sh.start(`lkactor run --name loader --lock b --ttl 1h -- \
 		sh -c 'trap "echo cleaned up; exit" TERM; echo ready; sleep 1000 & wait'`)
 	loader.await("ready")
-	report := sh.waiter("report", "--keep-order --lock a --lock b")
+	report := sh.waiter("report", "--max-queue 9 --lock a --lock b")
 	mail := sh.waiter("mail", "--lock a")
 	id := sh.run("lkactor why mail", 0, `^blocked by loader@\S+, which holds b \(session=(\S+) pid=\d+\)
 to stop it: lkactor revoke --token 1 b

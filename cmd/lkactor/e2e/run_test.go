@@ -73,7 +73,7 @@ func TestRunMinHold(t *testing.T) {
 func TestRunReopensExpiredSession(t *testing.T) {
 	sh, _ := newServer(t)
 	holder := sh.holder("--lock b")
-	waiter := sh.waiter("waiter", "--keep-order --lock a --lock b --ttl 5s")
+	waiter := sh.waiter("waiter", "--max-queue 9 --lock a --lock b --ttl 5s")
 	waiter.signal(syscall.SIGSTOP)
 	sh.await("lkactor why waiter", "no open session")
 	waiter.signal(syscall.SIGCONT)
@@ -89,7 +89,7 @@ func TestRunStartsOverAsDeadlockVictim(t *testing.T) {
 	check(t, err)
 	_, err = older.Acquire(t.Context(), "b")
 	check(t, err)
-	victim := sh.waiter("victim", "--keep-order --lock a --lock b")
+	victim := sh.waiter("victim", "--max-queue 9 --lock a --lock b")
 	_, err = older.Acquire(t.Context(), "a")
 	check(t, err)
 	check(t, older.Close())

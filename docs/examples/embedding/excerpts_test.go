@@ -81,20 +81,19 @@ func TestSchedulerLimitsJobsAndConnections(t *testing.T) {
 	})
 }
 
-// The guide says how the name of a pool decides what a job with KeepOrder holds while it waits.
-func TestOrderedWaiterHoldsAPoolThatSortsFirst(t *testing.T) {
-	for pool, wantHolders := range map[string]uint32{"db/pool": 1, "warehouse/pool": 0} {
+// The guide says that a waiting job occupies no slot of a pool, whatever its name.
+func TestWaiterHoldsNoSlot(t *testing.T) {
+	for _, pool := range []string{"db/pool", "warehouse/pool"} {
 		locktest.Run(t, func(t *testing.T, env *locktest.Env) {
 			locks := []client.Claim{client.Lock("tables/a"), client.Lock(pool, client.Limit(3))}
 			task := job.Task{Name: "job", Locks: locks, Func: func(context.Context, *client.Group) error { return nil }}
-			task.KeepOrder = true
 			results := make(chan []*job.Done)
 			err := env.Client.WithLock(t.Context(), "tables/a", func(ctx context.Context, _ *client.Lease) error {
 				go func() { results <- runAll(t.Context(), env.System, env.Client, []job.Task{task}) }()
 				time.Sleep(time.Minute)
 				state, err := env.Client.GetLock(ctx, pool)
-				if state.GetHolderCount() != wantHolders {
-					t.Errorf("%s has %d holders, want %d", pool, state.GetHolderCount(), wantHolders)
+				if state.GetHolderCount() != 0 {
+					t.Errorf("%s has %d holders, want none", pool, state.GetHolderCount())
 				}
 				return err
 			})

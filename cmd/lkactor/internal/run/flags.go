@@ -25,27 +25,26 @@ const (
 
 // severalLocksHelp is a paragraph in the help of run and acquire.
 const severalLocksHelp = `--lock, --shared-lock and --semaphore can be combined, and each names one lock.
-If the job has to wait long for one of them, it releases the others meanwhile,
-so later jobs can overtake it. With --keep-order, it acquires the locks in name
-order and keeps them while it waits.`
+The locks are granted together. While the job waits for one of them, others can
+use the rest, unless it has --max-queue or --latest, or has changed queues 16
+times.`
 
 // lockFlags holds the flags with which run and acquire ask for their locks.
 type lockFlags struct {
-	conn      cli.Connection
-	modes     modeFlags
-	locks     lockRequests // set by complete
-	ttl       time.Duration
-	wait      time.Duration
-	hasWait   bool
-	keepOrder bool
-	maxQueue  uint32
-	minHold   time.Duration
-	name      string
-	reason    string
-	meta      []string          // as KEY=VALUE
-	metadata  map[string]string // set by complete
-	verbose   bool
-	skip      skipFlags // set only by run
+	conn     cli.Connection
+	modes    modeFlags
+	locks    lockRequests // set by complete
+	ttl      time.Duration
+	wait     time.Duration
+	hasWait  bool
+	maxQueue uint32
+	minHold  time.Duration
+	name     string
+	reason   string
+	meta     []string          // as KEY=VALUE
+	metadata map[string]string // set by complete
+	verbose  bool
+	skip     skipFlags // set only by run
 }
 
 func (f *lockFlags) neverWaits() bool { return f.hasWait && f.wait == 0 }
@@ -54,7 +53,6 @@ func (f *lockFlags) neverWaits() bool { return f.hasWait && f.wait == 0 }
 func (f *lockFlags) add(flags *pflag.FlagSet) {
 	f.modes.add(flags)
 	flags.DurationVar(&f.wait, "wait", 0, "how long to wait in the queue; 0s fails at\nonce (default: no limit)")
-	flags.BoolVar(&f.keepOrder, "keep-order", false, "keep the first locks while waiting for the\nnext, so that no later job overtakes")
 	flags.Uint32Var(&f.maxQueue, "max-queue", 0, "fail at once if `N` jobs are already waiting")
 	flags.DurationVar(&f.minHold, "min-hold", 0,
 		"keep the exclusive locks for at least this\nlong, even if the job ends sooner; to run\nonce per period, use run --once")

@@ -22,9 +22,6 @@ func (f *lockFlags) withLocks(
 ) (client.Result, error) {
 	waitCtx, clock := f.startWaitClock(ctx)
 	defer clock.stop()
-	if err := f.checkParents(waitCtx, c); err != nil {
-		return client.Result{}, f.acquireExit(err)
-	}
 
 	// Once the work has begun, a signal is for the command, and must not look like a lost lease.
 	jobCtx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
@@ -43,7 +40,7 @@ func (f *lockFlags) withLocks(
 	})
 
 	started := false
-	job := client.Job{Name: f.name, Locks: f.claims(onWait), KeepOrder: f.keepOrder, TTL: ttl, Metadata: f.metadata}
+	job := client.Job{Name: f.name, Locks: f.claims(onWait), TTL: ttl, Metadata: f.metadata}
 	result, err := c.Run(jobCtx, job, func(_ context.Context, g *client.Group) error {
 		held := &heldLocks{group: g, locks: f.locks, ttl: ttl, clock: guard.NewConverter(ttl)}
 		if !cutLoose() {

@@ -44,7 +44,7 @@ func TestAcquireStartsOverUnlessItIsRevoked(t *testing.T) {
 					first <- h.lock("a").Holders[0].Session.Id
 					test.fault(h, other)
 				})
-				held, err := h.acquire(h.client, "--lock a --lock b --min-hold 2h")
+				held, err := h.acquire(h.client, "--lock a --lock b --min-hold 2h --max-queue 5")
 				wantExit(t, err, test.code, "")
 				if err != nil {
 					wantEqual(t, "minimum hold", h.lock("a").MinHold, nil)
@@ -58,7 +58,7 @@ func TestAcquireStartsOverUnlessItIsRevoked(t *testing.T) {
 	}
 }
 
-func TestAcquireStartsOverIfALeaseExpiresWhileItWaits(t *testing.T) {
+func TestKeptLeaseSurvivesLostKeepAliveResponses(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		h.hold("b", time.Minute)
 		// The service keeps the session, but for a while the client cannot know that.
@@ -69,9 +69,9 @@ func TestAcquireStartsOverIfALeaseExpiresWhileItWaits(t *testing.T) {
 			}
 			return resp, err
 		})
-		held, err := h.acquire(c, "--lock a --lock b")
+		held, err := h.acquire(c, "--lock a --lock b --max-queue 5")
 		check(t, err)
-		wantEqual(t, "token", held.leases()[0].Token, 2)
+		wantEqual(t, "token", held.leases()[0].Token, 1)
 	})
 }
 
@@ -88,7 +88,7 @@ func TestJobStartsOnlyWithHalfOfItsTTLLeft(t *testing.T) {
 	} {
 		inBubble(t, func(t *testing.T, h *harness) {
 			c := h.connect(func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
-				if req.GetAcquire().GetLock() == "L" {
+				if req.GetAcquire() != nil {
 					defer time.Sleep(test.delay)
 				}
 				return h.engine.RoundTrip(ctx, req)
@@ -127,8 +127,8 @@ func TestAbandonDoesNotWaitForTheService(t *testing.T) {
 	})
 }
 
-func TestWaitingJobKeepsItsFirstLockOnlyWithKeepOrder(t *testing.T) {
-	for flag, holders := range map[string]uint32{"": 0, "--keep-order": 1} {
+func TestWaitingJobKeepsItsFirstLockOnlyWithMaxQueue(t *testing.T) {
+	for flag, holders := range map[string]uint32{"": 0, "--max-queue 5": 1} {
 		inBubble(t, func(t *testing.T, h *harness) {
 			h.hold("b", time.Minute)
 			time.AfterFunc(2*time.Second, func() { wantEqual(t, "holders", h.lock("a").HolderCount, holders) })

@@ -50,32 +50,6 @@ func (f *lockFlags) findParents(ctx context.Context, c *client.Client) (parents,
 	}, nil
 }
 
-// checkParents returns an error if an enclosing run or acquire holds one of several requested locks
-// in a conflicting mode. The client would notice that only after waiting for the earlier locks.
-func (f *lockFlags) checkParents(ctx context.Context, c *client.Client) error {
-	if len(f.locks) == 1 {
-		return nil
-	}
-	for _, id := range parentSessions() {
-		session, err := c.GetSession(ctx, id)
-		if errors.Is(err, client.ErrSessionNotFound) || errors.Is(err, client.ErrPermissionDenied) {
-			continue // it has ended, or belongs to another cluster or user
-		}
-		if err != nil {
-			return err
-		}
-		for _, l := range session.Leases {
-			request, requested := f.locks.find(l.Lock)
-			heldShared := l.Mode == pb.Mode_MODE_SHARED
-			compatible := heldShared && request.shared
-			if requested && !compatible {
-				return nestedError(request, heldShared)
-			}
-		}
-	}
-	return nil
-}
-
 // nestedError returns the error for a request whose lock a parent holds.
 func nestedError(request lockRequest, heldShared bool) error {
 	advice := "Locks are not reentrant. Run the nested command directly: it is already under the lock."

@@ -82,7 +82,7 @@ func TestOnlyParentsThatHaveEndedAreForgotten(t *testing.T) {
 		overloaded := h.refusingSession("foreign", pb.Reason_REASON_LIMIT_EXCEEDED)
 		_, err = f.findParents(t.Context(), overloaded)
 		wantExit(t, err, cli.ExitUnavailable, "injected")
-		_, err = h.acquire(overloaded, "--lock L --lock M")
+		_, err = h.acquire(overloaded, "--lock a --lock M")
 		wantExit(t, err, cli.ExitUnavailable, "injected")
 
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)

@@ -82,8 +82,7 @@ func (w *waitClock) observe(resp *pb.AcquireResponse) {
 // longWait is how long a request waits before --verbose names the holder.
 const longWait = 3 * time.Second
 
-// A waitPrinter prints a line about each lock that prolongs a long wait, and another at its end. It
-// ignores single grants, because the job may yield them.
+// A waitPrinter prints a line about each lock that prolongs a long wait, and another at its end.
 type waitPrinter struct {
 	stderr io.Writer
 	start  time.Time
@@ -121,8 +120,7 @@ func blockers(resp *pb.AcquireResponse) string {
 }
 
 // acquireExit adds an exit code to the error of a job that has not started.
-// The caller handles interruption by a
-// signal.
+// The caller handles interruption by a signal.
 func (f *lockFlags) acquireExit(err error) error {
 	failure, ok := errors.AsType[*client.AcquireError](err)
 	switch {

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -24,28 +24,24 @@ func startRun(ctx context.Context, c *client.Client, job client.Job) <-chan erro
 	})
 }
 
-func TestJobYieldsUnlessItMustKeepItsOrder(t *testing.T) {
+func TestN15_WaitingJobHoldsNothingUnlessItKeeps(t *testing.T) {
 	for name, test := range map[string]struct {
-		option    client.Option
-		keepOrder bool
-		holder    string
+		option client.Option
+		holder string
 	}{
-		"default":   {},
-		"MinHold":   {option: client.MinHold(time.Hour)},
-		"Once":      {option: client.Once("v")},
-		"KeepOrder": {keepOrder: true, holder: "job"},
-		"NoWait":    {option: client.NoWait(), holder: "job"},
-		"MaxQueue":  {option: client.MaxQueue(1), holder: "job"},
-		"Latest":    {option: client.Latest(1), holder: "job"},
+		"default":  {},
+		"MinHold":  {option: client.MinHold(time.Hour)},
+		"Once":     {option: client.Once("v")},
+		"MaxQueue": {option: client.MaxQueue(1), holder: "job"},
+		"Latest":   {option: client.Latest(1), holder: "job"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 				b := acquire(t, open(t, c, "other"), "B")
 				locks := []client.Claim{client.Lock("A", test.option), client.Lock("B")}
-				result := startRun(t.Context(), c, client.Job{Name: "job", Locks: locks, KeepOrder: test.keepOrder})
-				time.Sleep(900 * time.Millisecond)
-				wantLock(t, c, "A", "job")
-				time.Sleep(1100 * time.Millisecond)
+				result := startRun(t.Context(), c, client.Job{Name: "job", Locks: locks})
+				wantLock(t, c, "A", test.holder)
+				time.Sleep(time.Minute) // keepalives list the lease that the job keeps
 				wantLock(t, c, "A", test.holder)
 				wantLock(t, c, "B", "other <job")
 				check(t, b.Release(t.Context()))
@@ -55,32 +51,27 @@ func TestJobYieldsUnlessItMustKeepItsOrder(t *testing.T) {
 	}
 }
 
-func TestJobKeepsItsLocksInAQueueThatMovesUnlessOneHasAMinimumHold(t *testing.T) {
-	for _, test := range []struct {
-		option client.Option
-		token  client.Token
-	}{{nil, 1}, {client.ExpireAfter(time.Minute), 1}, {client.MinHold(time.Minute), 2}} {
-		inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
-			for range 20 {
-				startAcquire(t.Context(), open(t, c, "other"), "B", client.ExpireAfter(900*time.Millisecond))
-			}
-			g, _ := startWork(t, c, client.Lock("A", test.option), client.Lock("B"))
-			wantEqual(t, "token of A", g.Lease("A").Token(), test.token)
-		})
-	}
+func TestN15_RefusalNamesTheBusyLock(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		acquire(t, open(t, c, "other"), "B")
+		err := run(t.Context(), c, []client.Claim{client.Lock("A", client.NoWait()), client.Lock("B")}, noWork)
+		wantError(t, err, client.ErrLocked)
+		wantMessage(t, err, `^acquire "B": .*held by "other"`)
+		wantEndings(t, c)
+	})
 }
 
 func TestWaitForOtherLocksDoesNotUseUpExpireAfter(t *testing.T) {
 	for _, limit := range []time.Duration{500 * time.Millisecond, time.Minute} {
-		for _, keepOrder := range []bool{false, true} {
+		for _, maxQueue := range []uint32{0, 1} { // with a limit, the job keeps A
 			inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 				acquire(t, open(t, c, "other"), "B", client.ExpireAfter(30*time.Second))
-				locks := []client.Claim{client.Lock("A", client.ExpireAfter(limit)), client.Lock("B")}
+				locks := []client.Claim{client.Lock("A", client.ExpireAfter(limit)), client.Lock("B", client.MaxQueue(maxQueue))}
 				hang := func(ctx context.Context, _ *client.Group) error {
-					wantBetween(t, "time for the work", elapsed(func() { <-ctx.Done() }), limit*2/3, limit)
+					wantBetween(t, "time for the work", elapsed(func() { <-ctx.Done() }), limit*9/10, limit)
 					return nil
 				}
-				result, err := c.Run(t.Context(), client.Job{Locks: locks, KeepOrder: keepOrder}, hang)
+				result, err := c.Run(t.Context(), client.Job{Locks: locks}, hang)
 				wantError(t, err, client.ErrLeaseLost)
 				wantEqual(t, "attempts", result.Attempts, 1)
 			})
@@ -88,24 +79,12 @@ func TestWaitForOtherLocksDoesNotUseUpExpireAfter(t *testing.T) {
 	}
 }
 
-func TestRenewalInProgressStillCountsForTheWork(t *testing.T) {
-	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
-		acquire(t, open(t, c, "other"), "B", client.ExpireAfter(time.Second))
-		spy.next("renew", loseRequest)
-		locks := []client.Claim{client.Lock("A", client.ExpireAfter(3*time.Second)), client.Lock("B")}
-		check(t, run(t.Context(), spy.client, locks, func(context.Context, *client.Group) error {
-			time.Sleep(2 * time.Second)
-			return nil
-		}))
-	})
-}
-
 func TestJobWithExpireAfterStartsOrFailsAtAnyLatency(t *testing.T) {
-	for latency := 250 * time.Millisecond; latency < 600*time.Millisecond; latency += 20 * time.Millisecond {
+	for latency := 250 * time.Millisecond; latency < 1500*time.Millisecond; latency += 70 * time.Millisecond {
 		inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
 			acquire(t, open(t, c, "other"), "B", client.ExpireAfter(time.Minute))
 			locks := []client.Claim{client.Lock("A", client.ExpireAfter(time.Second)), client.Lock("B")}
-			job := client.Job{Locks: locks, KeepOrder: true, Wait: time.Hour}
+			job := client.Job{Locks: locks, Wait: time.Hour}
 			result, err := distant(t, engine, latency).Run(t.Context(), job, noWork)
 			wantAtMost(t, "attempts", result.Attempts, 3)
 			if !result.Started {
@@ -115,18 +94,15 @@ func TestJobWithExpireAfterStartsOrFailsAtAnyLatency(t *testing.T) {
 	}
 }
 
-func TestJobYieldsLaterLockBeforeItWaitsForEarlierOne(t *testing.T) {
+func TestN15_JobSendsItsLocksOnceAndFollowsItsMoves(t *testing.T) {
 	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
 		other := open(t, c, "other")
 		b := acquire(t, other, "B")
-		var requests []string
-		spy.on("acquire", func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
-			if r := req.GetAcquire(); int(r.Seq) > len(requests) {
-				requests = append(requests, fmt.Sprint(r.Lock, " ", r.NoWait && r.WillWait, " ", r.Waited.AsDuration()))
-			}
-			return spy.engine.Transport().RoundTrip(ctx, req)
+		var calls []string
+		onWait := client.OnWait(func(lock string, _ time.Duration, resp *client.AcquireResponse) {
+			calls = append(calls, fmt.Sprint(lock, resp.Position, resp.Lease.GetLock()))
 		})
-		result := startRun(t.Context(), spy.client, client.Job{Name: "job", Locks: claims("A B")})
+		result := startRun(t.Context(), spy.client, client.Job{Name: "job", Locks: claims("A B", onWait)})
 		time.Sleep(time.Minute)
 		a := acquire(t, other, "A")
 		check(t, b.Release(t.Context()))
@@ -136,10 +112,14 @@ func TestJobYieldsLaterLockBeforeItWaitsForEarlierOne(t *testing.T) {
 		check(t, a.Release(t.Context()))
 		check(t, <-result)
 
-		wantEqual(t, "requests", strings.Join(requests, ", "), "A false 0s, B false 0s, A true 0s, A false 1m0s, B false 2m0s")
-		wantEndings(t, c, "A CAUSE_YIELDED", "B CAUSE_RELEASED", "B CAUSE_YIELDED", "A CAUSE_RELEASED",
-			"A CAUSE_SESSION_CLOSED", "B CAUSE_SESSION_CLOSED")
-		wantMessage(t, errors.New(spy.log.String()), `^.*waiting for a lock.*\n.*acquired a lock.* waited=2m0s\n$`)
+		requests, _ := spy.sent("acquire")
+		wantEqual(t, "locks of the first request", len(requests[0].GetAcquire().Locks), 2)
+		for _, poll := range requests[1:] {
+			wantEqual(t, "seq of a poll", poll.GetAcquire().Seq, 1)
+			wantEqual(t, "locks of a poll", len(poll.GetAcquire().Locks), 0)
+		}
+		wantEqual(t, "calls of OnWait", strings.Join(slices.Compact(calls), " "), "B1 B0 A1 A0A")
+		wantMessage(t, errors.New(spy.log.String()), `^.*waiting for a lock.* lock=B .*\n.*acquired a lock.* waited=2m0s\n$`)
 	})
 }
 
@@ -158,14 +138,14 @@ func TestJobWithTwoAlwaysBusyLocksDoesNotStarve(t *testing.T) {
 		}
 		result, err := c.Run(t.Context(), client.Job{Locks: claims("A B"), Wait: time.Hour}, noWork)
 		check(t, err)
-		wantBetween(t, "wait", result.Waited, time.Minute, 5*time.Minute)
+		wantBetween(t, "wait", result.Waited, 10*time.Second, 5*time.Minute)
 	})
 }
 
-func TestRevocationStopsAJobThatYieldsBeforeItsNextKeepAlive(t *testing.T) {
+func TestRevocationStopsAJobThatKeepsALock(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		acquire(t, open(t, c, "other"), "B")
-		result := startRun(t.Context(), c, client.Job{Locks: claims("A B"), Wait: time.Hour})
+		result := startRun(t.Context(), c, client.Job{Locks: claims("A B", client.MaxQueue(1)), Wait: time.Hour})
 		_, err := c.Revoke(t.Context(), "A", 1, false)
 		check(t, err)
 		wantError(t, <-result, client.ErrRevoked)
@@ -173,25 +153,9 @@ func TestRevocationStopsAJobThatYieldsBeforeItsNextKeepAlive(t *testing.T) {
 	})
 }
 
-func TestVictimThatLearnsOfItsRevocationFromAYieldStartsOver(t *testing.T) {
-	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
-		older := open(t, c, "older")
-		acquire(t, older, "B")
-		spy.next("release", func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
-			enqueue(t, older, "A")
-			return spy.engine.Transport().RoundTrip(ctx, req)
-		})
-		time.AfterFunc(time.Minute, func() { _ = older.Close() })
-		result, err := spy.client.Run(t.Context(), client.Job{Locks: claims("A B")}, noWork)
-		check(t, err)
-		wantEqual(t, "attempts", result.Attempts, 2)
-	})
-}
-
-func TestWaitThatEndsDuringAYieldIsAConflict(t *testing.T) {
+func TestWaitThatEndsNamesTheBusyLock(t *testing.T) {
 	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
 		acquire(t, open(t, c, "other"), "B")
-		spy.next("release", loseRequest)
 		err := <-startRun(t.Context(), spy.client, client.Job{Locks: claims("A B"), Wait: 3 * time.Second})
 		wantError(t, err, client.ErrLocked, context.DeadlineExceeded)
 		wantMessage(t, err, `^acquire "B": .*held by "other"`)
@@ -199,27 +163,22 @@ func TestWaitThatEndsDuringAYieldIsAConflict(t *testing.T) {
 	})
 }
 
-func TestJobThatIsDoneWaitsForEarlierLockOnlyToKeepItsOrder(t *testing.T) {
+func TestJobThatIsDoneWaitsForNoOtherLock(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		job := client.Job{Locks: []client.Claim{client.Lock("0"), once("v")}, Wait: time.Minute}
 		check(t, <-startRun(t.Context(), c, job))
 		acquire(t, open(t, c, "other"), "0")
 		check(t, <-startRun(t.Context(), c, job))
-		job.KeepOrder = true
-		wantError(t, <-startRun(t.Context(), c, job), client.ErrLocked)
 	})
 }
 
-// unreliable returns a client whose messages are lost, delayed and repeated. It counts the yields.
-func unreliable(t *testing.T, engine *actors.Engine, yields *atomic.Int64) *client.Client {
+// unreliable returns a client whose messages are lost, delayed and repeated.
+func unreliable(t *testing.T, engine *actors.Engine) *client.Client {
 	arrives := func() bool {
 		time.Sleep(rand.N(200 * time.Millisecond))
 		return rand.N(100) >= 8
 	}
 	return intercept(t, engine, func(req *pb.Request, forward func() *pb.Response) *pb.Response {
-		if req.GetRelease().GetYielded() {
-			yields.Add(1)
-		}
 		if rand.N(4) == 0 {
 			time.AfterFunc(rand.N(10*time.Second), func() { _, _ = engine.Transport().RoundTrip(t.Context(), req) })
 		}
@@ -235,11 +194,10 @@ func unreliable(t *testing.T, engine *actors.Engine, yields *atomic.Int64) *clie
 
 func TestWorkStartsWithAllLeasesAndWithoutDeadlocksOnAnUnreliableNetwork(t *testing.T) {
 	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
-		var yields atomic.Int64
-		remote := unreliable(t, engine, &yields)
+		remote := unreliable(t, engine)
 		var jobs sync.WaitGroup
 		for i := range 40 {
-			job := client.Job{TTL: 2 * time.Minute, KeepOrder: i%8 == 0}
+			job := client.Job{TTL: 2 * time.Minute}
 			modes := []client.Option{nil, client.Shared(), client.Limit(2), client.Once(fmt.Sprint(i))}
 			locks := rand.Perm(7)
 			for k, mode := range rand.Perm(len(modes))[:3] {
@@ -262,7 +220,6 @@ func TestWorkStartsWithAllLeasesAndWithoutDeadlocksOnAnUnreliableNetwork(t *test
 			})
 		}
 		jobs.Wait()
-		wantEqual(t, "jobs have yielded", yields.Load() > 10, true)
 		time.Sleep(time.Minute) // for the messages that are under way
 	})
 }
