@@ -123,16 +123,14 @@ class Client:
         options = Options([lock], timeout, releasable=False)
         return Block(lambda wait: only_lease(self._hold(wait, options)))
 
-    def lock_all(
-        self, locks: Iterable[str | Lock], *, timeout: float | None = None, keep_order: bool = False
-    ) -> Block[dict[str, Lease]]:
+    def lock_all(self, locks: Iterable[str | Lock], *, timeout: float | None = None) -> Block[dict[str, Lease]]:
         """Like lock, but hold all of the locks or none, and yield their leases by name.
 
         A string stands for an exclusive lock. The timeout covers all of the locks. A lock that is
         named twice with different options raises ValueError before anything is acquired.
 
-        While the call waits for one lock, it may yield the others, so jobs can overtake each
-        other (N15). With keep_order, it acquires in name order and keeps its locks while it waits.
+        The service grants the locks together. While the call waits it normally holds none of them,
+        so it does not hold up jobs that need only the others (N15).
 
         The block can release a lease early with Lease.release, and go on under the others. To
         acquire more locks in the block, use Client.session with Session.lock_all and Session.lock.
@@ -140,7 +138,7 @@ class Client:
 
         At most one of the locks can have once, and its lease cannot be released early.
         """
-        options = Options(in_name_order(locks), timeout, keep_order)
+        options = Options(in_name_order(locks), timeout)
         return Block(lambda wait: self._hold(wait, options))
 
     @overload
@@ -150,7 +148,6 @@ class Client:
         /,
         *others: _LockOfCall,
         timeout: float | None = None,
-        keep_order: bool = False,
         latest: int | Callable[..., int] | None = None,
     ) -> Decorator: ...
 
@@ -161,7 +158,6 @@ class Client:
         /,
         *others: _LockOfCall,
         timeout: float | None = None,
-        keep_order: bool = False,
         latest: int | Callable[..., int] | None = None,
         once: Callable[..., str] | None,
     ) -> SkippingDecorator: ...
@@ -172,7 +168,6 @@ class Client:
         /,
         *others: _LockOfCall,
         timeout: float | None = None,
-        keep_order: bool = False,
         latest: int | Callable[..., int] | None = None,
         once: Callable[..., str] | None = None,
     ) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
@@ -207,7 +202,7 @@ class Client:
         def options(first: Lock, items: list[str | Lock]) -> Options:
             # Two functions may name the same lock, which must then get latest and once too.
             locks = [first if item.name == first.name else item for item in in_name_order(items)]
-            return Options(locks, timeout, keep_order)
+            return Options(locks, timeout)
 
         def new_block(name: str, /, *args: Any, **kwargs: Any) -> Block[dict[str, Lease]]:
             items = [item(*args, **kwargs) if callable(item) else item for item in (lock, *others)]

@@ -68,8 +68,9 @@ class Lock:
         return f"Lock({', '.join(arguments)})"
 
     def _message(self) -> Message:
-        """Return the fields of an AcquireRequest that hold this lock's options."""
+        """Return this lock as a Claim, whose fields an AcquireRequest has too."""
         message: Message = {
+            "lock": self.name,
             "mode": "MODE_SHARED" if self.shared else "MODE_EXCLUSIVE",
             "limit": self.limit,
             "minHold": duration(self.min_hold),
@@ -109,7 +110,7 @@ def check_seconds(option: str, value: object, least: float = 0, most: float = ma
 
 
 def in_name_order(items: Iterable[str | Lock]) -> list[Lock]:
-    """Return the argument of lock_all in name order, without duplicates (step 10)."""
+    """Return the argument of lock_all in name order, without duplicates."""
     if isinstance(items, (str, Lock)):
         raise TypeError(f"lock_all takes a list, such as [{items!r}]; use lock for a single name")
     locks: dict[str, Lock] = {}

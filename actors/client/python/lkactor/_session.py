@@ -12,7 +12,7 @@ import os
 import sys
 from collections.abc import AsyncIterator, Callable, Collection, Iterable
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import NoReturn
 
@@ -37,8 +37,7 @@ STOP_TIMEOUT = 5.0  # how long a session waits for the blocks of other threads a
 MAX_KEEPALIVE_INTERVAL = 5.0
 KEEPALIVE_BATCHES = 4  # per interval, for all sessions of a client
 MAX_POLL = 20.0
-PATIENCE = 1.0  # how long a job keeps its unused leases while its queue stands still
-MAX_YIELDS = 10  # after that, a job keeps its leases while it waits, so it cannot starve
+CHECK_MOVES_EVERY = 30.0  # whether a waiting job has moved to a lock that its caller holds
 MAX_SLOW_ATTEMPTS = 3  # how many in a row may fail because the service responds too late
 REPORT_WAIT_AFTER = 3.0
 REFRESH_TIMEOUT = 1.0  # how long that report waits to learn the current holders
@@ -55,7 +54,6 @@ class Options:
 
     locks: list[Lock]  # in name order
     timeout: float | None
-    keep_order: bool = False
     owned: bool = True  # the locks belong to the calling thread or task
     releasable: bool = True  # the block may release a lease and go on
 
@@ -71,29 +69,29 @@ class Options:
         if len(with_once) > 1:
             raise ValueError(f"the locks {with_once!r} have once, but a job has only one record; keep it on one lock")
 
-    def is_ordered(self) -> bool:
-        """Report whether the job never yields. If it did, it could be refused after admission."""
-        return self.keep_order or self.timeout == 0 or any(lock.max_queue or lock.latest for lock in self.locks)
-
 
 @dataclass(eq=False)
 class _Request:
-    """An acquire, tracked until its cancellation or release is acknowledged."""
+    """An acquire or one of its leases, tracked until its cancellation or release is acknowledged.
+
+    Until the grant, the request for the first lock stands for all of them.
+    """
 
     lock: str
-    shared: bool
+    locks: dict[str, Lock]  # all those of the acquire, by name
     session_id: str
     caller: Caller
-    min_hold: float
     seq: int = 0
     lease: Lease | None = None
     started: bool = False  # the application has received the lease
     done: bool = False  # the request must be canceled, or its lease released
     cleaning: bool = False  # the background thread is canceling or releasing it
-    yielded: bool = False  # the job releases the lease unused, and will acquire it again
-    revoked: bool = False  # according to the response to its release
     poll: Call | None = None  # the latest
     record: Record | None = None  # with once, after the work has succeeded
+
+    def lock_of(self, response: Message) -> Lock:
+        """Return the lock that the status of a response is about."""
+        return self.locks.get(response.get("lock", ""), self.locks[self.lock])
 
     def clean_up_call(self) -> Call:
         """Return the call that ends the request (steps 7 and 9)."""
@@ -101,8 +99,6 @@ class _Request:
         if self.lease is None:
             return Call("CancelAcquire", body | {"seq": self.seq})
         body |= {"lock": self.lock, "token": self.lease.token, "skipMinHold": not self.started}
-        if self.yielded:
-            body["yielded"] = True
         if self.lease._lost_to(Cause.EXPIRED):
             body["expired"] = True  # N7
         return Call("Release", body)
@@ -161,21 +157,13 @@ class _Job:
 
     caller: Caller
     deadline: float
-    ordered: bool  # it never yields
     requests: dict[str, _Request] = field(default_factory=dict)  # of the current attempt, by lock
     report: _WaitReport = field(default_factory=_WaitReport)
     busy_at: float = -math.inf  # when it last found a lock busy
-    yields: int = 0
 
-    def leases(self, after: str = "") -> list[Lease]:
-        """Return the leases whose names sort after the given one, in name order."""
-        return [request.lease for lock, request in sorted(self.requests.items()) if request.lease and lock > after]
-
-    def yield_at(self) -> float:
-        """Return when the job must yield if its queue stands still from now on."""
-        if self.ordered or self.yields >= MAX_YIELDS or not self.leases():
-            return math.inf
-        return now() + PATIENCE
+    def leases(self) -> list[Lease]:
+        """Return the leases of the current attempt, in name order."""
+        return [request.lease for request in self.requests.values() if request.lease]
 
 
 # The requests of all clients whose leases a block is using, and those whose callers are still
@@ -208,7 +196,7 @@ class Session:
         self._blocks: set[tuple[_Request, ...]] = set()
         self._mutex = new_mutex()  # guards the following
         self._changed = Flag()  # see _notify
-        self._requests: list[_Request] = []
+        self._requests: dict[_Request, None] = {}  # an ordered set
         self._seq = 0
         self._aborts = 0  # since the session last finished its work
         self._last_keepalive = Result({}, -math.inf)
@@ -238,11 +226,9 @@ class Session:
         options = Options([lock], timeout)
         return Block(lambda wait: only_lease(self._hold(wait, options)))
 
-    def lock_all(
-        self, locks: Iterable[str | Lock], *, timeout: float | None = None, keep_order: bool = False
-    ) -> Block[dict[str, Lease]]:
+    def lock_all(self, locks: Iterable[str | Lock], *, timeout: float | None = None) -> Block[dict[str, Lease]]:
         """Like Client.lock_all, but in this session. A nested call can raise DeadlockError."""
-        options = Options(in_name_order(locks), timeout, keep_order)
+        options = Options(in_name_order(locks), timeout)
         return Block(lambda wait: self._hold(wait, options))
 
     async def _open(self, wait: Waiter, body: Message) -> None:
@@ -268,15 +254,15 @@ class Session:
         """Hold locks during a block. With close, a block that ends normally closes the session."""
         check_can_call()
         deadline = math.inf if options.timeout is None else now() + options.timeout
-        in_use = any(not request.done for request in self._requests.copy())
-        job = _Job(current_caller(wait), deadline, ordered=in_use or options.is_ordered())
+        job = _Job(current_caller(wait), deadline)
         expiries = _Expiries(self._ttl)
         while True:
             job.requests = {}
             requests: tuple[_Request, ...] = ()
             try:
                 try:
-                    await self._gather(wait, job, options.locks)
+                    if options.locks:
+                        await self._acquire(wait, job, options.locks)
                     requests = tuple(job.requests[lock.name] for lock in options.locks)
                     leases = job.leases()
                     for request, lock, lease in zip(requests, options.locks, leases):
@@ -297,10 +283,10 @@ class Session:
                         expiries.count(self._keepalives.latency)
                     if now() < deadline:
                         continue
-                    last = list(job.requests)[-1]
-                    text = f"lock {last!r}: timed out before the work could start ({e})"
+                    first = options.locks[0].name
+                    text = f"lock {first!r}: timed out before the work could start ({e})"
                     expired = any(lease._lost_to(Cause.EXPIRED) for lease in job.leases())
-                    conflict = errors.LockedError(text, last)
+                    conflict = errors.LockedError(text, first)
                     raise (self._blame(job, conflict) if expired else conflict) from e
                 for request in requests:
                     request.started = True
@@ -334,53 +320,6 @@ class Session:
                 self._finish(job.requests.values())
                 await self._wait_for_clean_up(wait, job.requests.values())
 
-    async def _gather(self, wait: Waiter, job: _Job, locks: list[Lock]) -> None:
-        """Acquire all locks of a job (N15).
-
-        A job that kept its first locks while it waited for the next would block unrelated jobs, so
-        _poll yields them when the queue stands still. The job never waits while it holds a lock
-        with a later name, which could deadlock. It tries, and yields those locks if that fails.
-        """
-        # Begin with once, so that a job whose work is done waits for no other lock.
-        missing = locks if job.ordered else sorted(locks, key=lambda lock: not lock.once)
-        while missing:
-            lock = missing[0]
-            later = job.leases(after=lock.name)
-            will_wait = bool(later) and now() < job.deadline
-            request = _Request(lock.name, lock.shared, self.id, job.caller, lock.min_hold)
-            job.requests[lock.name] = request
-            try:
-                await self._acquire(wait, job, request, lock, will_wait)
-            except errors.LockedError as refusal:
-                if not will_wait:
-                    raise
-                job.busy_at = now()
-                _starting.discard(request)
-                self._forget(request)  # a refusal leaves nothing to cancel
-                del job.requests[lock.name]
-                await self._yield(wait, job, later, refusal)
-            missing = [lock for lock in locks if lock.name not in job.requests]
-
-    async def _yield(self, wait: Waiter, job: _Job, leases: list[Lease], on_timeout: errors.LockedError) -> None:
-        """Release unused leases. Raise LeaseLostError if one was lost or revoked."""
-        job.yields += 1
-        requests = [job.requests[lease.lock] for lease in leases]
-        with self._mutex:
-            for lease in leases:
-                lease.check()
-            for request in requests:
-                request.yielded = True
-                request.done = True
-            self._finish(requests)
-        if not await self._wait(wait, lambda: set(requests).isdisjoint(self._requests), job.deadline):
-            raise self._blame(job, on_timeout)
-        for request, lease in zip(requests, leases):
-            # Only an operator wants the job stopped. A victim learns its fate from its next poll.
-            if request.revoked and not await self._is_victim(wait, job):
-                lease._lose(REVOKED)
-                lease.check()
-            del job.requests[request.lock]
-
     async def _await_margin(self, wait: Waiter, job: _Job, lease: Lease) -> None:
         """Wait until half the TTL is left. With less, the work might be stopped at once."""
         respond_by = max(job.deadline, now() + self._connect_timeout)
@@ -392,11 +331,6 @@ class Session:
             if now() >= respond_by:
                 raise self._transport.unavailable("")
             await wait(changed, min(respond_by, lease._deadline - lease._margin))
-
-    async def _is_victim(self, wait: Waiter, job: _Job) -> bool:
-        respond_by = max(job.deadline, now() + self._connect_timeout)
-        result = await self._call(wait, Call("KeepAlive", {"sessionId": self.id}), respond_by)
-        return result.response.get("lastStatus") == "ACQUIRE_STATUS_DEADLOCK"
 
     async def _mark_done(self, wait: Waiter, request: _Request, record: Record) -> None:
         request.record = record
@@ -428,7 +362,7 @@ class Session:
 
     async def _wait_for_clean_up(self, wait: Waiter, requests: Collection[_Request]) -> None:
         if self._may_wait(wait):
-            await self._wait(wait, lambda: set(requests).isdisjoint(self._requests), now() + CLEANUP_TIMEOUT)
+            await self._wait(wait, lambda: self._requests.keys().isdisjoint(requests), now() + CLEANUP_TIMEOUT)
 
     def _count_abort(self, error: errors.DeadlockError) -> None:
         """Warn once if the session is a victim again and again. The caller must hold the mutex."""
@@ -448,8 +382,10 @@ class Session:
         with self._mutex:
             return not any(request.started for request in self._requests)
 
-    async def _acquire(self, wait: Waiter, job: _Job, request: _Request, lock: Lock, will_wait: bool) -> None:
-        """Get a lease for request. With will_wait, only try, which does not count as a refusal."""
+    async def _acquire(self, wait: Waiter, job: _Job, locks: list[Lock]) -> None:
+        """Get a lease on each lock, with one request that the service grants as a whole (N15)."""
+        request = _Request(locks[0].name, {lock.name: lock for lock in locks}, self.id, job.caller)
+        job.requests[request.lock] = request
         self._check()
         report = job.report
         # However short the timeout is, allow enough time to learn whether the lock is free.
@@ -465,32 +401,34 @@ class Session:
             report.reason_changed()
 
         # A request with a version must be willing to queue (N13). If it is late, _poll gives up.
-        no_wait = will_wait or (now() >= job.deadline and not lock.latest)
-        body = lock._message() | {"sessionId": self.id, "seq": request.seq, "lock": lock.name, "noWait": no_wait}
-        if will_wait:
-            body["willWait"] = True
-        elif job.busy_at > -math.inf:
-            body["waited"] = duration(report.waited())
+        no_wait = now() >= job.deadline and not any(lock.latest for lock in locks)
+        claims = [lock._message() | {"noWait": no_wait} for lock in locks]
+        retry: Message = {"sessionId": self.id, "seq": request.seq}
+        body = retry | (claims[0] if len(claims) == 1 else {"locks": claims})
         expiries = _Expiries(self._ttl)
         while True:
             result = await self._call(wait, _acquire_call(body, 0), respond_by)
+            if len(claims) > 1:
+                body = retry  # the service now knows the locks, which may be thousands
             status = result.response["status"]
             if status == "ACQUIRE_STATUS_LOCKED":
-                error = _locked_error(request.lock, result.response)
+                lock = request.lock_of(result.response)
+                error = _locked_error(lock.name, result.response)
                 if not no_wait:
-                    error.args = (f"{error}, and its queue has reached max_queue={body['maxQueue']}",)
+                    error.args = (f"{error}, and its queue has reached max_queue={lock.max_queue}",)
                 nesting = await self._find_nesting(wait, request, result.response, respond_by)
                 if nesting:
                     error.args = (f"{error}; {nesting}",)
                 raise error
             if status == QUEUED:
                 nesting = await self._find_nesting(wait, request, result.response, respond_by)
+                nesting = nesting or await self._find_conflict(wait, request, respond_by)
                 nesting = nesting or await self._find_blocked_task(wait, request, respond_by)
                 if nesting:
                     raise errors.AlreadyHeldError(nesting)
                 result = await self._poll(wait, job, request, body, result.response)
                 respond_by = max(respond_by, now() + self._connect_timeout)
-            if self._accept(request, lock, result):
+            if self._accept(job, request, result):
                 return
             expiries.count(now() - result.sent)
 
@@ -499,8 +437,7 @@ class Session:
         job.busy_at = now()
         deadline = job.deadline
         report = job.report
-        position = queued.get("position")
-        yield_at = job.yield_at()
+        checked = request.lock_of(queued)
         while now() < deadline:
             if now() >= report.due():
                 with suppress(errors.UnavailableError):
@@ -509,30 +446,24 @@ class Session:
                         return result
                     queued = result.response
                     job.busy_at = now()
-                report.waiting(request.lock, str(_locked_error(request.lock, queued)))
+                lock = request.lock_of(queued).name
+                report.waiting(lock, str(_locked_error(lock, queued)))
             until = min(deadline, report.due())
-            if now() < yield_at:
-                request.poll = _acquire_call(body, min(self._ttl / 3, MAX_POLL))
-                until = min(until, yield_at)
-            else:
-                request.poll = _acquire_call(body, 0)  # only this can return QUEUED
+            if len(request.locks) > 1:
+                until = min(until, now() + CHECK_MOVES_EVERY)
+            request.poll = _acquire_call(body, min(self._ttl / 3, MAX_POLL))
             try:
-                result = await self._call(wait, request.poll, until)
+                return await self._call(wait, request.poll, until)
             except errors.UnavailableError:
                 queued = request.poll.queued or queued
                 job.busy_at = max(job.busy_at, request.poll.queued_at)
-                continue
-            if result.response["status"] != QUEUED:
-                return result
-            queued = result.response
-            job.busy_at = now()
-            # A minimum hold counts from the grant, so even a moving queue would use it up.
-            has_min_hold = any(held.lease and held.min_hold for held in job.requests.values())
-            if has_min_hold or queued.get("position") == position:
-                await self._yield(wait, job, job.leases(), _locked_error(request.lock, queued))
-            position = queued.get("position")
-            yield_at = job.yield_at()
-        raise self._blame(job, _locked_error(request.lock, queued))
+            if request.lock_of(queued) is not checked:
+                with suppress(errors.UnavailableError):
+                    nesting = await self._find_nesting(wait, request, queued, min(deadline, now() + REFRESH_TIMEOUT))
+                    if nesting:
+                        raise errors.AlreadyHeldError(nesting)
+                    checked = request.lock_of(queued)
+        raise self._blame(job, _locked_error(request.lock_of(queued).name, queued))
 
     def _blame(self, job: _Job, conflict: errors.LockedError) -> errors.Error:
         """Return the error for a timeout. After three unanswered polls, the lock may be free."""
@@ -541,56 +472,87 @@ class Session:
             return self._transport.unavailable("")
         return conflict
 
-    def _accept(self, request: _Request, lock: Lock, result: Result) -> Lease | None:
-        """Apply a final status. Return None if it is a grant that is too old to use (step 4)."""
+    def _accept(self, job: _Job, request: _Request, result: Result) -> bool:
+        """Apply a final status. Return False if it is a grant that is too old to use (step 4)."""
+        lock = request.lock_of(result.response)
         with self._mutex:
             self._check()
             if self._stopping:
                 raise errors.SessionEndedError(f"session {self.id} is closing")
             if result.response["status"] == "ACQUIRE_STATUS_ALREADY_HELD":
-                raise self._already_held(request)
+                raise self._already_held(lock)
             if result.response["status"] != "ACQUIRE_STATUS_GRANTED":
                 error = _acquire_error(lock, result.response)
                 if isinstance(error, errors.DeadlockError):
                     _stop_leases(self._requests, Loss(Cause.DEADLOCK, str(error), error))  # step 8
                     self._count_abort(error)
                 raise error
-            lease = Lease(result.response["lease"], result.sent, self._ttl / 10, self._keepalives)
-            # If the caller was blocked since the grant, keepalives have extended the lease.
-            state = _by_token(self._last_keepalive.response).get((lease.lock, lease.token))
+            leases = self._new_leases(request, result)
+            if any(lease._is_late() for lease in leases):
+                return False
+            # The first request gets its lease last. Until then its cancellation releases them all,
+            # so an interrupt leaves none behind.
+            for lease in leases[1:]:
+                held = replace(request, lock=lease.lock, lease=lease, poll=None)
+                job.requests[lease.lock] = held
+                self._requests[held] = None
+            request.lease = leases[0]
+            self._notify()
+            for lease in leases:
+                lease.check()
+            return True
+
+    def _new_leases(self, request: _Request, result: Result) -> list[Lease]:
+        """Return the leases of a grant, in name order. The caller must hold the mutex."""
+        granted = result.response["leases"] if len(request.locks) > 1 else [result.response["lease"]]
+        leases = [Lease(state, result.sent, self._ttl / 10, self._keepalives) for state in granted]
+        # If the caller was blocked since the grant, keepalives have extended the leases.
+        extended = _by_token(self._last_keepalive.response)
+        for lease in leases:
+            state = extended.get((lease.lock, lease.token))
             if state and not lease._is_late():
                 lease._update(state, self._last_keepalive.sent)
-            if lease._is_late():
-                return None
-            request.lease = lease
-            self._notify()
-            lease.check()
-            return lease
+        return leases
 
-    def _already_held(self, request: _Request) -> errors.AlreadyHeldError:
+    def _already_held(self, lock: Lock) -> errors.AlreadyHeldError:
         """Return the error for a lock that this session holds. The caller must hold the mutex."""
-        held_shared = any(other.lease and other.lock == request.lock and other.shared for other in self._requests)
-        advice = UPGRADE_ADVICE if held_shared and not request.shared else "locks are not reentrant"
-        return errors.AlreadyHeldError(f"lock {request.lock!r} is already held by this session; {advice}")
+        held_shared = any(other.lease and other.lock == lock.name and other.lease.shared for other in self._requests)
+        advice = UPGRADE_ADVICE if held_shared and not lock.shared else "locks are not reentrant"
+        return errors.AlreadyHeldError(f"lock {lock.name!r} is already held by this session; {advice}")
 
     async def _find_nesting(self, wait: Waiter, request: _Request, response: Message, deadline: float) -> str:
-        """Return an explanation if a holder of the lock is waiting for the caller."""
+        """Return an explanation if a holder of the response's lock is waiting for the caller."""
+        lock = request.lock_of(response)
         held_shared = any(holder["lease"].get("mode") == "MODE_SHARED" for holder in response.get("holders", []))
-        if held_shared and not request.shared:
-            block_advice = f"{UPGRADE_ADVICE}, all in one client.session() and with session.lock"
-            parent_advice = f"{NO_UPGRADE}: give the parent --lock {request.lock!r}"
-        else:
-            block_advice = "locks are not reentrant (use Client.acquire for a lock that is released elsewhere)"
-            parent_advice = "locks are not reentrant"
-        enclosing = {}  # the explanations, by session
         for held in _started.copy():
-            if held.lock == request.lock and request.caller.blocks(held.caller):
-                enclosing[held.session_id] = f"an enclosing block of this thread or task, and {block_advice}"
-        for parent in os.getenv("LKACTOR_SESSIONS", "").split():
-            enclosing[parent] = f"a parent 'lkactor run' or 'lkactor acquire', and {parent_advice}"
-        for session_id, explanation in enclosing.items():
-            if await self._holds(wait, session_id, request.lock, response, deadline):
-                return f"lock {request.lock!r} is already held by {explanation}"
+            encloses = held.lock == lock.name and request.caller.blocks(held.caller)
+            if encloses and await self._holds(wait, held.session_id, lock.name, response, deadline):
+                return _held_by_block(lock, held_shared)
+        for parent in _parent_sessions():
+            if await self._holds(wait, parent, lock.name, response, deadline):
+                return _held_by_parent(lock, held_shared)
+        return ""
+
+    async def _find_conflict(self, wait: Waiter, request: _Request, deadline: float) -> str:
+        """Return an explanation if the caller holds another of the locks in a conflicting mode.
+
+        Otherwise the job could wait for hours before it reaches the lock that it can never have.
+        """
+        if len(request.locks) == 1:
+            return ""
+        blocks = {
+            held.session_id
+            for held in _started.copy()
+            if held.lock in request.locks and request.caller.blocks(held.caller)
+        }
+        for session_id in *blocks, *_parent_sessions():
+            session = await self._get_session(wait, session_id, deadline)
+            for lease in session.get("leases", []):
+                lock = request.locks.get(lease["lock"])
+                held_shared = lease.get("mode") == "MODE_SHARED"
+                if lock and not (held_shared and lock.shared and lock.limit != 1):
+                    explain = _held_by_block if session_id in blocks else _held_by_parent
+                    return explain(lock, held_shared)
         return ""
 
     async def _holds(self, wait: Waiter, session_id: str, lock: str, response: Message, deadline: float) -> bool:
@@ -604,11 +566,11 @@ class Session:
         return any(lease["lock"] == lock for lease in session.get("leases", []))
 
     async def _find_blocked_task(self, wait: Waiter, request: _Request, deadline: float) -> str:
-        """Return an explanation if a task that the caller blocks is ahead in the lock's queue."""
+        """Return an explanation if a task that the caller blocks is ahead in the queue of one of the locks."""
         if request.caller.suspends:
             return ""
         for other in _starting.copy():
-            ahead = other.lock == request.lock and other.caller.suspends
+            ahead = other.caller.suspends and not other.locks.keys().isdisjoint(request.locks)
             blocked = ahead and request.caller.blocks(other.caller)
             if blocked and await self._get_session(wait, other.session_id, deadline):
                 return _blocked_task(request, other)
@@ -634,7 +596,7 @@ class Session:
                 return False
         self._seq += 1
         request.seq = self._seq
-        self._requests.append(request)
+        self._requests[request] = None
         _starting.add(request)
         return True
 
@@ -803,8 +765,7 @@ class Session:
         while not self._ended:
             call = request.clean_up_call()
             try:
-                result = await self._call(wait_in_background, call, math.inf)
-                request.revoked = bool(result.response.get("revoked"))
+                await self._call(wait_in_background, call, math.inf)
                 break
             except Exception as e:
                 if not logged and not self._ended:
@@ -817,7 +778,7 @@ class Session:
     def _forget(self, request: _Request) -> None:
         with self._mutex:
             if not self._ended:  # otherwise _send_close needs it
-                self._requests.remove(request)
+                del self._requests[request]
                 self._notify()
 
     async def _stop_blocks(self, wait: Waiter, caller: Caller) -> bool:
@@ -947,6 +908,24 @@ def _refuse_release(lock: str) -> NoReturn:
 
 def _acquire_call(body: Message, poll: float) -> Call:
     return Call("Acquire", body | {"pollTimeout": duration(poll)}, poll)
+
+
+def _parent_sessions() -> list[str]:
+    return os.getenv("LKACTOR_SESSIONS", "").split()
+
+
+def _held_by_block(lock: Lock, held_shared: bool) -> str:
+    advice = "locks are not reentrant (use Client.acquire for a lock that is released elsewhere)"
+    if held_shared and not lock.shared:
+        advice = f"{UPGRADE_ADVICE}, all in one client.session() and with session.lock"
+    return f"lock {lock.name!r} is already held by an enclosing block of this thread or task, and {advice}"
+
+
+def _held_by_parent(lock: Lock, held_shared: bool) -> str:
+    advice = "locks are not reentrant"
+    if held_shared and not lock.shared:
+        advice = f"{NO_UPGRADE}: give the parent --lock {lock.name!r}"
+    return f"lock {lock.name!r} is already held by a parent 'lkactor run' or 'lkactor acquire', and {advice}"
 
 
 def _blocked_task(request: _Request, other: _Request) -> str:

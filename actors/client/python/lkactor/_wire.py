@@ -45,7 +45,9 @@ SHAPES = {
     "CancelAcquire": {"status": "ACQUIRE_STATUS_.+"},
     "Acquire": {
         "status": "ACQUIRE_STATUS_.+",
+        "lock?": str,
         "lease?": LEASE,
+        "leases?": [LEASE],
         "latest?": INTEGER,
         "recordedLatest?": INTEGER,
         **HOLDERS,
@@ -197,7 +199,7 @@ def _decode(data: bytearray | str) -> Iterator[Any]:
 def _checked(method: str, response: Message) -> Message:
     """Return a response if it has the shape that the client relies on. Call it inside _decode."""
     _check_shape(response, SHAPES.get(method, {}))
-    if method == "Acquire" and response["status"] == "ACQUIRE_STATUS_GRANTED":
+    if method == "Acquire" and response["status"] == "ACQUIRE_STATUS_GRANTED" and not response.get("leases"):
         _check_shape(response, {"lease": dict})
     return response
 

@@ -218,12 +218,15 @@ class Simulation:
                 self._ttls[session] = body.get("ttl")
                 return {"sessionId": session}
             case "Acquire":
-                self.latest[session] = body
+                if "lock" in body or "locks" in body:
+                    self.latest[session] = body
                 self.notify()
-                if body["lock"] in self.busy:
-                    return status("LOCKED" if body.get("noWait") else "QUEUED")
-                lease = {"lock": body["lock"], "token": str(body["seq"]), "remaining": self._ttls[session]}
-                return status("GRANTED", lease=dict(leases.setdefault(body["lock"], lease)))
+                if queued := self.queued(session):
+                    return queued
+                claims = self._claims(session)
+                lease = {"token": str(body["seq"]), "remaining": self._ttls[session]}
+                granted = [dict(leases.setdefault(c["lock"], lease | {"lock": c["lock"]})) for c in claims]
+                return status("GRANTED", **({"leases": granted} if len(claims) > 1 else {"lease": granted[0]}))
             case "Release":
                 return {"released": leases.pop(body.get("lock"), None) is not None}
             case "CancelAcquire":
@@ -237,10 +240,23 @@ class Simulation:
                 return {
                     "leases": [dict(lease) for lease in leases.values()],
                     "lastSeq": str(last.get("seq", 0)),
-                    "lastStatus": status("QUEUED" if last.get("lock") in self.busy else "GRANTED")["status"],
+                    "lastStatus": status("QUEUED" if self.queued(session) else "GRANTED")["status"],
                     "closed": True,
                 }
         return {}
+
+    def queued(self, session):
+        """Return the response to the session's latest acquire if one of its locks is busy."""
+        claims = self._claims(session)
+        for claim in claims:
+            if claim.get("lock") in self.busy:
+                about = {"lock": claim["lock"]} if len(claims) > 1 else {}
+                return status("LOCKED" if claim.get("noWait") else "QUEUED", **about)
+        return None
+
+    def _claims(self, session):
+        last = self.latest.get(session, {})
+        return last.get("locks", [last])
 
 
 class TCP(simulated._stream.TCP):
@@ -340,9 +356,9 @@ class Connection:
             for index, due in list(parked.items()):
                 _, body = self.calls[index]
                 if sim.time >= due or sim.latest[body["sessionId"]] is not body:
-                    send([item(index, status("QUEUED"))])
+                    send([item(index, sim.queued(body["sessionId"]) or self.responses[index])])
                     del parked[index]
-                elif body["lock"] not in sim.busy:
+                elif not sim.queued(body["sessionId"]):
                     send([item(index, sim.serve("Acquire", body))])
                     del parked[index]
 
@@ -350,7 +366,7 @@ class Connection:
         return float(self.calls[index][1].get("pollTimeout", "0s").removesuffix("s"))
 
     def parks(self, index):
-        return self.responses[index] == status("QUEUED") and self.poll_timeout(index) > 0
+        return is_queued(self.responses[index]) and self.poll_timeout(index) > 0
 
     async def sleep(self, due):
         while self.simulation.time < due:
@@ -361,6 +377,11 @@ class Connection:
             await simulated._loop.wait_in_background(self.simulation.changed, START + due)
         if self.closed:
             raise ConnectionAbortedError("closed")
+
+
+def is_queued(response):
+    """Report whether a response is the QUEUED of the simulated service, and not a scripted one."""
+    return isinstance(response, dict) and response | {"lock": ""} == status("QUEUED", lock="")
 
 
 def item(index, response):

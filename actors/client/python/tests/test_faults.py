@@ -198,7 +198,7 @@ def test_revoked_grant_does_not_start_over(server, proxy, proxied):
         pass
     proxy.faults.clear()
     assert token(proxied, "a") == 2
-    assert token(proxied, "b") == 1
+    assert token(proxied, "b") == 2
 
 
 def test_delete_is_not_repeated(proxy, proxied):

@@ -94,11 +94,11 @@ def test_min_hold(client):
         token(client, "a", timeout=0)
 
 
-def test_lock_all_acquires_in_order_and_rolls_back(client):
+def test_refused_lock_all_takes_no_lock(client):
     locks = [Lock("b", min_hold=3600), Lock("a", min_hold=3600)]
     with client.lock("b"), pytest.raises(lkactor.LockedError), client.lock_all(locks, timeout=0):
         pass
-    assert token(client, "a", timeout=0) == 2
+    assert token(client, "a", timeout=0) == 1
 
 
 def test_exclusive_lock_stays_exclusive_next_to_a_semaphore(client):
@@ -140,7 +140,7 @@ def test_deadlock_names_cycle_and_stops_leases(server, client):
 
 def test_victim_starts_over_before_work(server, client):
     def both():
-        with client.lock_all(["a", "b"], keep_order=True) as leases:
+        with client.lock_all([lkactor.Lock("a", max_queue=9), "b"]) as leases:
             return leases["a"].token
 
     with client.session() as older, older.lock("b"):
@@ -162,15 +162,13 @@ def test_revocation(server, client, fast_keepalives, force):
 
 
 @pytest.mark.parametrize("force", [False, True])
-def test_revocation_while_waiting_does_not_start_over(server, client, fast_keepalives, force):
-    with client.session() as session:
-        with client.lock("b"):
-            waiter = background(lambda: session.lock_all(["a", "b"], keep_order=True).__enter__())
-            server.await_counts("b", 1, 1)
-            lease = session._requests[0].lease
-            server.revoke(lease, force)
-            assert lease.lost.wait(TIMEOUT)
-        pytest.raises(lkactor.LeaseLostError, waiter.result, TIMEOUT).match("revoked")
+def test_revocation_while_waiting_does_not_start_over(server, client, force):
+    with client.lock("b"):
+        waiter = background(lambda: client.lock_all([lkactor.Lock("a", max_queue=9), "b"]).__enter__())
+        server.await_counts("b", 1, 1)
+        server.call("Revoke", "Admin", lock="a", token=1, force=force)
+        pytest.raises(lkactor.Error, waiter.result, TIMEOUT).match("an operator canceled")
+        assert server.counts("a") == (0, 0)
 
 
 def test_session_end_stops_leases_and_waits(server, client):

@@ -122,9 +122,14 @@ def test_options_reach_the_service(sim, client, session, method, options, fields
     assert {name: body[name] for name in defaults} == defaults | fields
 
 
+def claims(sim):
+    (body,) = sim.bodies("Acquire")
+    return body["locks"]
+
+
 def test_lock_all_takes_each_name_once_in_code_point_order(sim, client):
     leases = enter(client.lock_all(iter(["é", "b", "Z", "b"])))
-    assert [(body["seq"], body["lock"]) for body in sim.bodies("Acquire")] == [(1, "Z"), (2, "b"), (3, "é")]
+    assert [claim["lock"] for claim in claims(sim)] == ["Z", "b", "é"]
     assert all(name == lease.lock for name, lease in leases.items())
 
 
@@ -132,7 +137,7 @@ def test_each_lock_has_its_own_options(sim, client):
     locks = ["out", Lock("in", shared=True), Lock("db", limit=8, max_queue=2), Lock("cron", min_hold=1)]
     enter(client.lock_all(locks))
     fields = "lock", "mode", "limit", "minHold", "maxQueue"
-    assert [tuple(body[name] for name in fields) for body in sim.bodies("Acquire")] == [
+    assert [tuple(claim[name] for name in fields) for claim in claims(sim)] == [
         ("cron", "MODE_EXCLUSIVE", 0, "1.000000s", 0),
         ("db", "MODE_SHARED", 8, "0.000000s", 2),
         ("in", "MODE_SHARED", 0, "0.000000s", 0),
@@ -143,7 +148,7 @@ def test_each_lock_has_its_own_options(sim, client):
 
 def test_equal_locks_are_merged(sim, client):
     enter(client.lock_all(["a", Lock("a"), Lock("b", limit=2), Lock("b", shared=True, limit=2)]))
-    assert [body["lock"] for body in sim.bodies("Acquire")] == ["a", "b"]
+    assert [claim["lock"] for claim in claims(sim)] == ["a", "b"]
 
 
 @pytest.mark.parametrize(
@@ -371,13 +376,13 @@ def test_polls_differ_only_in_their_timeout(sim, ttl, poll):
     assert all(body == first | {"pollTimeout": poll} for body in later)
 
 
-def test_timeout_covers_all_locks_and_the_rollback_skips_the_minimum_hold(sim, session):
+def test_timeout_covers_all_locks_and_one_cancellation_ends_the_request(sim, session):
     sim.busy = {"a", "b"}
     sim.after(2, lambda: sim.busy.remove("a"))
-    error = pytest.raises(lkactor.LockedError, enter, session.lock_all(["a", "b"], timeout=7, keep_order=True)).value
+    error = pytest.raises(lkactor.LockedError, enter, session.lock_all(["a", "b"], timeout=7)).value
     assert (error.lock, sim.time) == ("b", about(7))
-    assert sim.bodies("Release") == [{"sessionId": "1", "lock": "a", "token": 1, "skipMinHold": True}]
-    assert sim.bodies("CancelAcquire") == [{"sessionId": "1", "seq": 2}]
+    assert sim.bodies("Release") == []
+    assert sim.bodies("CancelAcquire") == [{"sessionId": "1", "seq": 1}]
 
 
 def test_timeout_does_not_include_opening_the_session(sim, client):
@@ -458,15 +463,15 @@ def test_deadlock_stops_the_outer_lease_and_may_have_no_cycle(sim, session):
 
 @pytest.mark.parametrize("outcome", ["DEADLOCK", "ENDED"])
 def test_call_starts_over_in_the_same_session(sim, client, outcome):
-    sim.script["Acquire"] = [None, status(outcome)]
+    sim.script["Acquire"] = [status(outcome)]
     leases = enter(client.lock_all(["a", "b"]))
-    assert [lease.token for lease in leases.values()] == [3, 4]
-    assert methods(sim)[3:-1] == ["Release", "CancelAcquire", "Acquire", "Acquire"]
+    assert [lease.token for lease in leases.values()] == [2, 2]
+    assert methods(sim)[1:-1] == ["Acquire", "CancelAcquire", "Acquire"]
 
 
 @pytest.mark.parametrize("aborts, warnings", [(9, 0), (10, 1), (25, 1)])
 def test_repeated_victim_warns_only_at_its_tenth_abort(sim, caplog, aborts, warnings):
-    sim.script["Acquire"] = [None, status("DEADLOCK")] * aborts
+    sim.script["Acquire"] = [status("DEADLOCK")] * aborts
     enter(sim.client(name="etl").lock_all(["a", "b"]))
     assert len(caplog.messages) == warnings
     for message in caplog.messages:
@@ -572,11 +577,9 @@ def test_victim_that_stops_in_time_logs_no_warning(sim, session, caplog):
     assert caplog.messages == []
 
 
-def test_call_starts_over_if_an_earlier_lease_expires_during_the_wait(sim, client):
-    sim.busy.add("b")
-    sim.always["KeepAlive"] = listing(0, "UNSPECIFIED")
-    sim.after(11, sim.busy.clear)
-    assert enter(client.lock_all(["a", "b"], keep_order=True))["a"].token == 3
+def test_call_starts_over_if_one_of_its_leases_has_ended_before_the_grant_arrives(sim, client):
+    sim.script["Acquire"] = [status("ENDED", lock="b")]
+    assert enter(client.lock_all(["a", "b"]))["a"].token == 2
 
 
 def test_canceled_call_does_not_start_over(sim, client):
@@ -589,14 +592,6 @@ def test_call_does_not_start_over_after_its_timeout(sim, client, outcome, cause)
     sim.script["Acquire"] = [status(outcome)]
     error = pytest.raises(lkactor.LockedError, enter, client.lock("a", timeout=0)).value
     assert (error.lock, type(error.__cause__)) == ("a", cause)
-
-
-def test_victim_starts_over_although_a_keepalive_has_reported_the_revocation_first(sim):
-    sim.script["Acquire"] = [None, Late(0.7, status("DEADLOCK"))]
-    sim.script["KeepAlive"] = [listing(2, "QUEUED", state(revoked=True))]
-    with sim.client(ttl=TTL).session() as session:
-        sim.run(3.5)
-        assert enter(session.lock_all(["a", "b"]))["a"].token == 3
 
 
 @pytest.mark.parametrize("answer", [ENDED, Reject("PERMISSION_DENIED"), {"session": {"leases": [{"lock": "b"}]}}])
@@ -712,7 +707,7 @@ def test_lease_that_is_missing_at_the_close_is_lost_only_before_its_deadline(sim
 def test_close_reports_an_expiry_only_if_all_leases_have_expired(sim, client):
     sim.always["Release"] = Reject("PERMISSION_DENIED")
     with lost("'a'.* expired"), client.lock_all(["a", "b"]) as leases:
-        sim.always["KeepAlive"] = listing(0, "GRANTED", state("b", 2))
+        sim.always["KeepAlive"] = listing(0, "GRANTED", state("b", 1))
         leases["a"].lost.wait()
     assert sim.bodies("CloseSession") == [{"sessionId": "1"}]
 

@@ -199,11 +199,11 @@ def test_replaced_by_a_job_that_has_left(sim, scripted, latest):
 
 @pytest.mark.parametrize("options", [{"latest": 1}, {"once": "v"}])
 def test_work_does_not_start_without_room_for_its_record(sim, scripted, options):
-    sim.script["Acquire"] = [None, Reject("LIMIT_EXCEEDED")]
+    sim.script["Acquire"] = [Reject("LIMIT_EXCEEDED")]
     locks = [simulated.Lock("a", min_hold=HOUR), simulated.Lock("b", **options)]
     with pytest.raises(lkactor.Error), scripted.lock_all(locks):
         pytest.fail("the work started")
-    assert [body["skipMinHold"] for body in sim.bodies("Release")] == [True]
+    assert sim.bodies("Release") == []
 
 
 def test_recording_is_retried_after_an_unknown_outcome(sim, scripted):
