@@ -90,9 +90,11 @@ func checkClaims(r *pb.AcquireRequest) *pb.Error {
 	return nil
 }
 
+// hasOptions reports whether c has an option. A zero duration counts as unset (N5).
 func hasOptions(c Claim) bool {
-	return c.GetMode() != pb.Mode_MODE_UNSPECIFIED || c.GetTtl() != nil || c.GetNoWait() || c.GetMaxQueue() != 0 ||
-		c.GetMinHold() != nil || c.GetLimit() != 0 || c.GetLatest() != 0 || c.GetOnce() != ""
+	hasDuration := c.GetTtl().AsDuration() != 0 || c.GetMinHold().AsDuration() != 0
+	return hasDuration || c.GetMode() != pb.Mode_MODE_UNSPECIFIED || c.GetNoWait() || c.GetMaxQueue() != 0 ||
+		c.GetLimit() != 0 || c.GetLatest() != 0 || c.GetOnce() != ""
 }
 
 func checkClaim(c Claim) *pb.Error {
