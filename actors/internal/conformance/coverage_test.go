@@ -76,9 +76,38 @@ var specialCases = []string{
 	"N14 withdrawal lets a reader in",
 	"N14 withdraws for a rewritten record",
 	"N14 withdraws several",
-	"N15 reports an earlier wait",
-	"N15 retry with waited",
-	"N15 yields a revoked lease",
+	"N15 already holds a later lock",
+	"N15 cancel releases the remaining leases",
+	"N15 deadlock during a release",
+	"N15 deadlock during an expiry",
+	"N15 deadlock during another request",
+	"N15 done at a turn",
+	"N15 done on arrival",
+	"N15 done while keeping",
+	"N15 keeps after 16 moves",
+	"N15 kept lease is released",
+	"N15 kept lease is revoked",
+	"N15 max_queue while keeping",
+	"N15 min_hold starts after the lease",
+	"N15 moves to the end",
+	"N15 moves to the end while keeping",
+	"N15 new request without locks",
+	"N15 no_wait of another lock",
+	"N15 outdated while keeping",
+	"N15 place lowers a need harmlessly",
+	"N15 releases after ACQUIRE_STATUS_CANCELED",
+	"N15 releases after ACQUIRE_STATUS_DEADLOCK",
+	"N15 releases after ACQUIRE_STATUS_DONE",
+	"N15 releases after ACQUIRE_STATUS_LOCKED",
+	"N15 releases after ACQUIRE_STATUS_REPLACED",
+	"N15 retry with a different set",
+	"N15 search wraps around",
+	"N15 session ends while keeping",
+	"N15 several sets have their turn",
+	"N15 takes a lock ahead of its queue",
+	"N15 takes a lock while queued",
+	"N15 ttl starts after the lease",
+	"N15 version waits behind a later arrival",
 	"T2 command exactly at a deadline",
 	"T2 command just before a deadline",
 }
@@ -87,7 +116,8 @@ var specialCases = []string{
 const (
 	reasons = `REASON_INVALID_ARGUMENT REASON_SESSION_NOT_FOUND REASON_STALE_REQUEST REASON_STALE_TOKEN
 		REASON_LEASE_NOT_FOUND REASON_PERMISSION_DENIED`
-	invalidFields = "name ttl metadata session_id seq lock mode min_hold limit poll_timeout token key value latest once"
+	invalidFields = `name ttl metadata session_id seq lock mode min_hold limit poll_timeout token key value latest once
+		locks locks[1].lock locks[1].mode locks[1].ttl locks[1].min_hold locks[1].limit locks[1].latest locks[1].once`
 )
 
 // unmodeled lists the requests whose responses the rules leave to the implementation.
@@ -131,7 +161,7 @@ func checkCoverage(t *testing.T, reached map[string]int) {
 		labels = append(labels, "invalid "+field)
 	}
 	for _, status := range names(pb.AcquireStatus_name) {
-		labels = append(labels, "N5 retry in "+status, "N6 cancel in "+status)
+		labels = append(labels, "N5 retry in "+status, "N6 cancel in "+status, "N15 retry without locks in "+status)
 	}
 	for _, label := range labels {
 		t.Logf("%7d %s", reached[label], label)

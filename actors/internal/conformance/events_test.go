@@ -33,6 +33,7 @@ type claim struct {
 	revoked bool
 	latest  int64
 	once    string
+	setSize uint32 // of a waiter
 }
 
 func newEventState() *eventState {
@@ -42,20 +43,28 @@ func newEventState() *eventState {
 // apply updates s with the events of the command that the model applied last.
 func (s *eventState) apply(model *reference.Live, events []*pb.Event) error {
 	var granted []string
+	deadlocks := model.Deadlocks
 	for _, e := range events {
 		s.revision++
 		if e.Revision != s.revision || !s.allows(e) {
 			return fmt.Errorf("event %v is impossible as revision %d in lock state %+v", e, s.revision, s.locks[e.Lock])
 		}
 		if e.Type == pb.EventType_EVENT_TYPE_DEADLOCK {
-			if err := model.CheckCycle(e.Session.GetId(), e.Cycle); err != nil {
+			if len(deadlocks) == 0 {
+				return fmt.Errorf("event %v is a deadlock that the model does not have", e)
+			}
+			if err := model.CheckVictim(deadlocks[0], e.Session.GetId(), e.Cycle); err != nil {
 				return fmt.Errorf("event %d: %w", e.Revision, err)
 			}
+			deadlocks = deadlocks[1:]
 		}
 		if e.Type == pb.EventType_EVENT_TYPE_GRANTED {
 			granted = append(granted, e.Lock)
 		}
 		s.fold(e)
+	}
+	if len(deadlocks) > 0 {
+		return fmt.Errorf("the events lack %d deadlocks", len(deadlocks))
 	}
 	if !slices.Equal(granted, model.Granted) {
 		return fmt.Errorf("locks were granted in the order %q, want %q", granted, model.Granted)
@@ -82,7 +91,8 @@ func (s *eventState) allows(e *pb.Event) bool {
 		free := len(lock.holders) == 0
 		joinsReaders := !free && e.Mode == pb.Mode_MODE_SHARED && lock.holders[0].mode == e.Mode
 		compatible := (free || joinsReaders) && lock.minHold.token == 0
-		isNext := len(lock.waiters) == 0 || position == 0
+		// A set may take a lock ahead of the requests that arrived after it (N15).
+		isNext := len(lock.waiters) == 0 || position == 0 || position < 0 && e.SetSize > 0
 		return s.sessions[id] && compatible && isNext
 	case pb.EventType_EVENT_TYPE_WITHDRAWN:
 		return position >= 0 && lock.allowsSuccessor(e)
@@ -142,7 +152,7 @@ func (s *eventState) fold(e *pb.Event) {
 	case pb.EventType_EVENT_TYPE_SESSION_ENDED:
 		delete(s.sessions, id)
 	case pb.EventType_EVENT_TYPE_QUEUED:
-		waiter := claim{session: id, mode: e.Mode, latest: e.Latest, once: e.Once}
+		waiter := claim{session: id, mode: e.Mode, latest: e.Latest, once: e.Once, setSize: e.SetSize}
 		lock.waiters = slices.Insert(lock.waiters, max(0, int(e.Position)-1), waiter)
 	case pb.EventType_EVENT_TYPE_GRANTED:
 		lock.waiters = slices.DeleteFunc(lock.waiters, own)
@@ -197,7 +207,8 @@ func (s *eventState) compare(model *reference.Live) error {
 			})
 		}
 		for _, w := range lock.Waiters {
-			state.waiters = append(state.waiters, claim{session: w.Session.Id, mode: w.Mode, latest: w.Latest, once: w.Once})
+			waiter := claim{session: w.Session.Id, mode: w.Mode, latest: w.Latest, once: w.Once, setSize: w.SetSize}
+			state.waiters = append(state.waiters, waiter)
 		}
 		want.locks[lock.Name] = state
 	}

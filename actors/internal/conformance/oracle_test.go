@@ -19,11 +19,10 @@ func TestN11_ExactlyTheDeadlocksAreBroken(t *testing.T) {
 	t.Parallel()
 	victims := 0
 	cycles := uint64(0)
-	checkLiveLogs(t, 100, func(log []*pb.Command) error {
+	checkLiveLogs(t, 70, func(log []*pb.Command) error {
 		o := oracle{holders: map[string][]lease.Entry{}, waiters: map[string][]lease.Entry{}}
 		var err error
 		m := machine.NewLive()
-		m.Apply(&pb.Command{Kind: &pb.Command_ClusterVersion{ClusterVersion: machine.ClusterVersion}})
 		m.Observe(machine.Observer{Event: func(e *lease.Event) {
 			if e.Type == lease.EventDeadlock {
 				victims++

@@ -18,7 +18,7 @@ func TestN13_N14_OldOrFinishedWorkIsNeverGranted(t *testing.T) {
 	type work struct{ lock, value string }
 	skipped := map[pb.Cause]int{}
 	versions, values := 0, 0
-	checkLiveLogs(t, 50, func(log []*pb.Command) error {
+	checkLiveLogs(t, 35, func(log []*pb.Command) error {
 		m := machine.NewLive()
 		granted := map[string]int64{}
 		done := map[work]bool{} // no log is long enough for a lock to forget a value

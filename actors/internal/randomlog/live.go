@@ -34,6 +34,8 @@ type LiveProfile struct {
 	limits   []uint32 // of the shared acquires, if not the usual mix
 	mutate   int      // percentage of requests with one field set to a boundary value
 	skips    int      // percentage of exclusive acquires with a version or a value
+	sets     int      // percentage of acquires that name a set
+	finishes int      // percentage of actions before which a holder releases
 	delay    int      // percentage of requests that arrive late or never
 
 	// setup builds a state that random actions are unlikely to reach.
@@ -59,6 +61,18 @@ var LiveProfiles = []LiveProfile{
 	{Name: "skips in pools", sessions: 14, locks: 3, acquires: 350, advance: 2, shared: 55, limits: []uint32{0, 2, 3, 4},
 		skips: 85, delay: 5},
 	{Name: "invalid skips", sessions: 4, locks: 2, acquires: 150, advance: 8, shared: 25, skips: 60, mutate: 50},
+	{Name: "sets", sessions: 8, locks: 4, acquires: 90, advance: 12, shared: 35, minHold: 25, sets: 70, finishes: 15,
+		setup: (*liveGen).setClosesCycle},
+	{Name: "sets in pools", sessions: 14, locks: 4, acquires: 300, advance: 3, shared: 80,
+		limits: []uint32{0, 2, 2, 3, 4}, sets: 50, finishes: 30},
+	{Name: "skipping sets", sessions: 12, locks: 3, acquires: 150, advance: 5, shared: 15, minHold: 15,
+		skips: 55, delay: 5, sets: 65, finishes: 25, setup: (*liveGen).setReachesVersion},
+	{Name: "invalid sets", sessions: 4, locks: 4, acquires: 150, advance: 8, shared: 30, minHold: 20,
+		skips: 30, mutate: 50, sets: 80},
+	{Name: "restless sets", sessions: 10, locks: 4, acquires: 60, advance: 8, shared: 30, minHold: 10, sets: 50,
+		finishes: 30, setup: (*liveGen).restlessSets},
+	{Name: "set enters a pool", sessions: 9, locks: 4, acquires: 150, advance: 4, shared: 70, limits: []uint32{2, 3},
+		sets: 50, finishes: 30, setup: (*liveGen).setEntersPool},
 }
 
 // Commands returns a log of a few hundred commands, including reads, with non-decreasing times. A
@@ -74,11 +88,7 @@ func Commands(seed uint64, p LiveProfile) []*pb.Command {
 		p.setup(g)
 	}
 
-	upgradeAt := g.rng.IntN(liveSteps / 4) // until then, the rules of version 1 apply
-	for i := range liveSteps {
-		if i == upgradeAt {
-			g.upgrade()
-		}
+	for range liveSteps {
 		g.step()
 	}
 
@@ -112,11 +122,6 @@ type client struct {
 	last *pb.AcquireRequest
 }
 
-// upgrade enables the newest cluster version.
-func (g *liveGen) upgrade() {
-	g.append(&pb.Command{Kind: &pb.Command_ClusterVersion{ClusterVersion: reference.ClusterVersion}})
-}
-
 // step advances the clock, possibly by zero, and runs one action.
 func (g *liveGen) step() {
 	if g.percent(g.p.advance) {
@@ -144,7 +149,7 @@ func (g *liveGen) step() {
 	if g.percent(g.p.skips / 5) {
 		g.useRecords(c)
 	}
-	if g.percent(g.p.skips / 7) {
+	if g.percent(g.p.finishes + g.p.skips/7) {
 		g.finishJob()
 	}
 
@@ -225,7 +230,7 @@ func (g *liveGen) lease(c *client) (lock string, token int64) {
 		l := choose(g, leases...)
 		return l.Lock, l.Token
 	}
-	lock = choose(g, c.last.Lock, g.lock())
+	lock = choose(g, g.requestedLock(c), g.lock())
 	return lock, g.token(lock)
 }
 

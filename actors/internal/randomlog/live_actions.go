@@ -47,23 +47,32 @@ func (g *liveGen) open(c *client) {
 }
 
 func (g *liveGen) acquire(c *client) {
-	req := &pb.AcquireRequest{Lock: g.lock(), NoWait: g.percent(8), Mode: choose(g, 0, pb.Mode_MODE_EXCLUSIVE)}
+	if g.percent(g.p.sets) {
+		g.acquireSet(c)
+		return
+	}
+	g.sendAcquire(c, single(g.claim(g.lock())))
+}
+
+// claim returns random options for a lock.
+func (g *liveGen) claim(lock string) *pb.Claim {
+	claim := &pb.Claim{Lock: lock, NoWait: g.percent(8), Mode: choose(g, 0, pb.Mode_MODE_EXCLUSIVE)}
 	if g.percent(g.p.shared) {
-		req.Mode = pb.Mode_MODE_SHARED
-		req.Limit = g.limit()
+		claim.Mode = pb.Mode_MODE_SHARED
+		claim.Limit = g.limit()
 	} else if g.percent(g.p.minHold) {
-		req.MinHold = g.duration()
+		claim.MinHold = g.duration()
 	}
 	if g.percent(40) {
-		req.Ttl = g.duration()
+		claim.Ttl = g.duration()
 	}
 	if g.percent(15) {
-		req.MaxQueue = choose[uint32](g, 1, 2, 3)
+		claim.MaxQueue = choose[uint32](g, 1, 2, 3)
 	}
-	if req.Mode != pb.Mode_MODE_SHARED && g.percent(g.p.skips) {
-		g.makeSkippable(req)
+	if claim.Mode != pb.Mode_MODE_SHARED && g.percent(g.p.skips) {
+		g.makeSkippable(claim)
 	}
-	g.sendAcquire(c, req)
+	return claim
 }
 
 func (g *liveGen) limit() uint32 {
@@ -78,53 +87,65 @@ func (g *liveGen) sendAcquire(c *client, req *pb.AcquireRequest) {
 	c.seq += choose[uint64](g, 1, 1, 1, 3)
 	req.SessionId = c.id
 	req.Seq = c.seq
-	g.describeWait(req)
 	c.last = req
 	g.send(c.user, req)
 }
 
-// describeWait sets the fields of N15, which may differ in a retry.
-func (g *liveGen) describeWait(req *pb.AcquireRequest) {
-	n := len(g.log)
-	req.WillWait = n%2 == 0
-	if n%3 == 0 {
-		req.Waited = durationpb.New(quantum * time.Duration(n%7))
-	}
-}
-
-// retry repeats the last acquire with identical, equivalent or different arguments.
+// retry repeats the last acquire with identical, equivalent, different or no arguments.
 func (g *liveGen) retry(c *client) {
-	req := proto.CloneOf(c.last)
-	g.describeWait(req)
-	switch g.rng.IntN(24) {
-	case 0:
-		req.Lock = g.lock()
-	case 1:
-		req.NoWait = !req.NoWait
-		req.Latest = 0
-	case 2:
-		req.MaxQueue++
-		req.Latest = 0
-	case 3:
-		req.Ttl = g.duration()
-	case 4:
-		if req.Mode == pb.Mode_MODE_SHARED {
-			req.Limit++
-		} else {
-			req.MinHold = g.duration()
-		}
-	case 5, 6:
-		req.Mode = pb.Mode_MODE_EXCLUSIVE
-		req.Limit = 0
-	case 7, 8:
-		req.Ttl = durationpb.New(req.Ttl.AsDuration())
+	claims := claimsOf(proto.CloneOf(c.last))
+	g.vary(choose(g, claims...))
+	g.rng.Shuffle(len(claims), func(i, j int) { claims[i], claims[j] = claims[j], claims[i] })
+	if len(claims) > 1 && g.percent(5) {
+		claims = claims[1:]
+	}
+
+	req := &pb.AcquireRequest{Locks: claims}
+	if len(claims) == 1 && g.percent(85) {
+		req = single(claims[0])
+	}
+	seq := c.last.Seq
+	if g.percent(10 + g.p.sets/2) {
+		req = &pb.AcquireRequest{}
+		seq += choose[uint64](g, 0, 0, 0, 0, 0, 0, 0, 1)
+	}
+	req.SessionId = c.id
+	req.Seq = seq
+	if g.percent(10) {
 		req.PollTimeout = g.duration()
-	case 9:
-		req.Latest /= 2
-	case 10:
-		req.Once = ""
 	}
 	g.send(c.user, req)
+}
+
+// vary may change one argument of a claim.
+func (g *liveGen) vary(claim *pb.Claim) {
+	switch g.rng.IntN(24) {
+	case 0:
+		claim.Lock = g.lock()
+	case 1:
+		claim.NoWait = !claim.NoWait
+		claim.Latest = 0
+	case 2:
+		claim.MaxQueue++
+		claim.Latest = 0
+	case 3:
+		claim.Ttl = g.duration()
+	case 4:
+		if claim.Mode == pb.Mode_MODE_SHARED {
+			claim.Limit++
+		} else {
+			claim.MinHold = g.duration()
+		}
+	case 5, 6:
+		claim.Mode = pb.Mode_MODE_EXCLUSIVE
+		claim.Limit = 0
+	case 7, 8:
+		claim.Ttl = durationpb.New(claim.Ttl.AsDuration())
+	case 9:
+		claim.Latest /= 2
+	case 10:
+		claim.Once = ""
+	}
 }
 
 // cancel cancels the last acquire, an earlier one, or one that has not been sent yet.
@@ -141,9 +162,9 @@ func (g *liveGen) release(c *client) {
 		Token:       token,
 		SkipMinHold: g.percent(30),
 		Expired:     token%4 == 0,
-		Yielded:     len(g.log)%2 == 0,
 	})
-	if c.last.MinHold != nil && g.percent(40) { // try to clear the minimum hold that may have started
+	hasMinHold := slices.ContainsFunc(claimsOf(c.last), func(claim *pb.Claim) bool { return claim.MinHold != nil })
+	if hasMinHold && g.percent(40) { // try to clear the minimum hold that may have started
 		req := choose[proto.Message](g,
 			&pb.CancelAcquireRequest{SessionId: c.id, Seq: c.seq},
 			&pb.ReleaseRequest{SessionId: c.id, Lock: lock, Token: token, SkipMinHold: true},
@@ -239,7 +260,6 @@ func (g *liveGen) manyHolders() {
 // largePool fills a semaphore with more holders than a wait chain lists. Most of them then wait for
 // a session that is itself queued for the semaphore.
 func (g *liveGen) largePool() {
-	g.upgrade()
 	clients := g.rng.Perm(len(g.clients))
 	g.sendAcquire(g.clients[clients[0]], &pb.AcquireRequest{Lock: lockName(1)})
 	for _, i := range slices.Backward(clients) {

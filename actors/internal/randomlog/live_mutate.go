@@ -24,6 +24,10 @@ var boundaryDurations = []*durationpb.Duration{
 // that have no such range are left unchanged.
 func (g *liveGen) mutate(op proto.Message) proto.Message {
 	op = proto.Clone(op)
+	if req, ok := op.(*pb.AcquireRequest); ok && len(req.Locks) > 0 && g.percent(70) {
+		g.mutateSet(req)
+		return req
+	}
 	fields := op.ProtoReflect().Descriptor().Fields()
 	field := fields.Get(g.rng.IntN(fields.Len()))
 	set := func(v any) { op.ProtoReflect().Set(field, protoreflect.ValueOf(v)) }
@@ -46,15 +50,14 @@ func (g *liveGen) mutate(op proto.Message) proto.Message {
 		set(choose[int64](g, -1, 0, 1<<62, 1<<62+1))
 	case "limit", "max_queue":
 		set(choose[uint32](g, 1, math.MaxUint32))
-	case "ttl", "min_hold", "poll_timeout", "waited":
+	case "ttl", "min_hold", "poll_timeout":
 		duration := choose(g, boundaryDurations...)
 		set(proto.Clone(duration).ProtoReflect())
 	case "mode":
 		// Each of these could become a second invalid field.
-		req := op.(*pb.AcquireRequest)
-		req.Limit = 0
-		req.Latest = 0
-		req.Once = ""
+		for _, name := range []protoreflect.Name{"limit", "latest", "once"} {
+			op.ProtoReflect().Clear(fields.ByName(name))
+		}
 		set(choose[protoreflect.EnumNumber](g, -1, 2, 3, 257))
 	case "metadata":
 		many := map[string]string{}
@@ -69,6 +72,16 @@ func (g *liveGen) mutate(op proto.Message) proto.Message {
 		}
 	}
 	return op
+}
+
+// mutateSet changes a field of one lock, or names a lock twice.
+func (g *liveGen) mutateSet(req *pb.AcquireRequest) {
+	i := g.rng.IntN(len(req.Locks))
+	if g.percent(10) {
+		req.Locks = append(req.Locks, &pb.Claim{Lock: req.Locks[i].Lock})
+		return
+	}
+	req.Locks[i] = g.mutate(req.Locks[i]).(*pb.Claim)
 }
 
 func (g *liveGen) boundaryText(maxBytes int) string {

@@ -20,15 +20,15 @@ func (g *liveGen) value() string {
 	return fmt.Sprintf(choose(g, "%d", "%d", "%d é"), len(g.log)/20+g.rng.IntN(2))
 }
 
-// makeSkippable gives an exclusive request a version, a value or both.
-func (g *liveGen) makeSkippable(req *pb.AcquireRequest) {
+// makeSkippable gives an exclusive claim a version, a value or both.
+func (g *liveGen) makeSkippable(claim *pb.Claim) {
 	if g.percent(70) {
-		req.Latest = g.version()
-		req.NoWait = false
-		req.MaxQueue = 0
+		claim.Latest = g.version()
+		claim.NoWait = false
+		claim.MaxQueue = 0
 	}
-	if req.Latest == 0 || g.percent(40) {
-		req.Once = g.value()
+	if claim.Latest == 0 || g.percent(40) {
+		claim.Once = g.value()
 	}
 }
 

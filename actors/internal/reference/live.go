@@ -21,27 +21,32 @@ type Live struct {
 	Reached map[string]int
 	// Granted names the lock of each grant that the last command caused, in order.
 	Granted []string
+	// Deadlocks has one element for each victim of the last command, in order.
+	Deadlocks []*Deadlock
 
-	version  uint32        // the cluster version in force
 	now      time.Duration // all times are offsets from engine time 0
 	sessions []*session    // oldest first
 	leases   []*claim      // of all locks, in grant order
-	queue    []*claim      // of all locks, each in queue order
+	queue    []*claim      // of all locks, in the order of their numbers
 	minHolds []*claim      // ended leases that still block their lock (N10)
 	records  map[string]record
 	values   map[lockKey]string
 	floor    int64
 	lastAge  int64
+
+	lastNumber uint64 // the last arrival number (N15)
+	activity   string // what the model is handling, for Reached
 }
 
 type session struct {
 	info     *pb.SessionInfo
 	ttl      time.Duration
 	deadline time.Duration
-	last     *claim // the last acquire; its seq is 0 if there was none
+	last     *acquisition // its seq is 0 if there was none
+	queued   *claim       // the claim of last that is in a queue, or nil
 }
 
-// arguments are the normalized arguments of an acquire (N5).
+// arguments are the normalized arguments of an acquire for one of its locks (N5).
 type arguments struct {
 	lock     string
 	mode     pb.Mode
@@ -54,28 +59,40 @@ type arguments struct {
 	once     string
 }
 
-// A claim is one acquire in any stage: a queued request, a lease or a minimum hold.
-type claim struct {
-	arguments
+// An acquisition is one acquire, for one lock or for a set (N5, N15).
+type acquisition struct {
 	session  *session
 	seq      uint64
+	claims   []*claim // in the order of the set
 	status   pb.AcquireStatus
-	since    time.Duration // when it was queued or granted
-	began    time.Duration // when its job began to wait (N15)
-	token    int64
-	slot     *uint32
-	deadline time.Duration // the lease's own deadline, or never
-	revoked  bool
-	deadlock *deadlock // for status DEADLOCK
+	lock     string        // the lock that the status is about
+	number   uint64        // of its arrival
+	since    time.Duration // when it arrived
+	moves    int
+	keeps    bool
+	deadlock *Deadlock // for status DEADLOCK
 }
 
-func (c *claim) expiry() time.Duration     { return min(c.deadline, c.session.deadline) } // N4
-func (c *claim) minHoldEnd() time.Duration { return c.since + c.minHold }
+// A claim is one lock of a request in any stage: not reached yet, queued, a lease or a minimum
+// hold.
+type claim struct {
+	arguments
+	request    *acquisition
+	session    *session
+	number     uint64        // orders it in the queue
+	since      time.Duration // when its wait began, or when it was granted
+	token      int64
+	slot       *uint32
+	deadline   time.Duration // the lease's own deadline, or never
+	minHoldEnd time.Duration // 0 until the whole request is granted
+	revoked    bool
+}
+
+func (c *claim) expiry() time.Duration { return min(c.deadline, c.session.deadline) } // N4
 
 // NewLive returns an empty Live at time 0.
 func NewLive() *Live {
 	return &Live{
-		version: 1,
 		Reached: map[string]int{},
 		records: map[string]record{},
 		values:  map[lockKey]string{},
@@ -86,19 +103,21 @@ func NewLive() *Live {
 // ListEvents. The response shares memory with the model and must not be modified.
 func (m *Live) Apply(cmd *pb.Command) *pb.Response {
 	m.Granted = nil
+	m.Deadlocks = nil
 	m.advance(time.Duration(cmd.Time))
 	switch kind := cmd.Kind.(type) {
 	case *pb.Command_Request:
 		if field := invalidField(kind.Request); field != "" {
 			return invalid(field)
 		}
-		return m.dispatch(cmd)
+		m.activity = "another request"
+		resp := m.dispatch(cmd)
+		m.takeTurns()
+		return resp
 	case *pb.Command_DropLocks_:
 		m.dropLocks(kind.DropLocks.Locks)
 	case *pb.Command_TokenFloor:
 		m.raiseFloor(kind.TokenFloor)
-	case *pb.Command_ClusterVersion:
-		m.version = max(m.version, kind.ClusterVersion)
 	}
 	return nil
 }
@@ -128,7 +147,7 @@ func (m *Live) NextDeadline() time.Duration {
 		next = min(next, c.expiry())
 	}
 	for _, c := range m.minHolds {
-		next = min(next, c.minHoldEnd())
+		next = min(next, c.minHoldEnd)
 	}
 	return next
 }
@@ -139,6 +158,7 @@ func (m *Live) advance(to time.Duration) {
 	m.note("T2 command just before a deadline", m.NextDeadline() == to+1)
 	for m.NextDeadline() <= to {
 		m.now = m.NextDeadline()
+		m.activity = "an expiry"
 		m.expire()
 	}
 	m.now = max(m.now, to)
@@ -152,16 +172,19 @@ func (m *Live) expire() {
 	for _, c := range abandoned {
 		holders := onLock(m.leases, c.lock)
 		m.note("N3 waiter and holder expire together", slices.ContainsFunc(holders, expiring))
-		m.queue = without(m.queue, c)
+		m.note("N15 session ends while keeping", len(c.request.taken()) > 0)
+		m.dequeue(c)
 	}
 	for _, c := range filter(m.leases, expiring) {
 		m.note("N4 lease expires before its session", !ending(c.session))
 		m.note("N9 revoked lease expires before its session", c.revoked && !ending(c.session))
 		m.endLease(c)
 	}
-	m.minHolds = filter(m.minHolds, func(c *claim) bool { return c.minHoldEnd() > m.now })
+	m.minHolds = filter(m.minHolds, func(c *claim) bool { return c.minHoldEnd > m.now })
 	m.sessions = slices.DeleteFunc(m.sessions, ending)
+	m.takeTurns()
 	m.advanceQueues()
+	m.takeTurns()
 }
 
 func (m *Live) note(label string, reached bool) {

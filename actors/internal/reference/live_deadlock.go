@@ -11,14 +11,14 @@ import (
 // Limits on AcquireResponse.cycle.
 const (
 	maxCycleEdges = 16
-	maxCycles     = 4 // per acquire
+	maxCycles     = 4 // each time that a request is queued
 )
 
-// deadlock is the wait-for graph of the stuck sessions at the moment a victim was chosen.
-type deadlock struct {
+// A Deadlock is the wait-for graph of the stuck sessions at the moment a victim was chosen.
+type Deadlock struct {
 	victim   string
 	edges    []edge
-	hasCycle bool // the victim is one of the first maxCycles of its acquire
+	hasCycle bool // the victim is one of the first maxCycles of its search
 }
 
 type edge struct {
@@ -80,29 +80,32 @@ func (m *Live) resolveDeadlocks(requester *session) {
 		victim := candidates[len(candidates)-1] // the youngest
 		m.note("N8 victim is the requester", victim == requester)
 		m.note("N8 younger bystander is spared", m.hasYoungerAhead(victim))
-		m.note("N8 victim waits for a semaphore", victim.last.limit > 0)
-		m.note("N11 victim needs only some holders", m.need(victim.last) > 1)
+		m.note("N8 victim waits for a semaphore", victim.queued.limit > 0)
+		m.note("N11 victim needs only some holders", m.need(victim.queued) > 1)
+		m.note("N15 deadlock during "+m.activity, requester.last.isSet())
 		m.note("N8 several victims", n == 2)
 		m.note("N8 more than 4 victims", n > maxCycles)
 
-		victim.last.deadlock = &deadlock{victim: victim.info.Id, edges: edges, hasCycle: n <= maxCycles}
+		victim.last.deadlock = &Deadlock{victim: victim.info.Id, edges: edges, hasCycle: n <= maxCycles}
+		m.Deadlocks = append(m.Deadlocks, victim.last.deadlock)
 		needs := map[string]uint32{}
 		for id := range members {
-			needs[id] = m.need(m.session(id).last)
+			needs[id] = m.need(m.session(id).queued)
 		}
 		m.abort(victim, pb.AcquireStatus_ACQUIRE_STATUS_DEADLOCK)
 
 		for id := range members {
 			s := m.session(id)
-			m.note("N11 abort raises a need", s.waiting() && m.need(s.last) > needs[id])
-			m.note("N8 abort grants another candidate", id != requester.info.Id && s.last.token != 0)
+			m.note("N11 abort raises a need", s.waiting() && m.need(s.queued) > needs[id])
+			granted := s.last.status == pb.AcquireStatus_ACQUIRE_STATUS_GRANTED
+			m.note("N8 abort grants another candidate", s != requester && granted)
 		}
 	}
 }
 
 // hasYoungerAhead reports whether a session that is younger than s is queued ahead of it.
 func (m *Live) hasYoungerAhead(s *session) bool {
-	for _, waiter := range onLock(m.queue, s.last.lock) {
+	for _, waiter := range onLock(m.queue, s.queued.lock) {
 		if waiter.session == s {
 			break
 		}
@@ -120,7 +123,16 @@ func (m *Live) CheckCycle(sessionID string, cycle []*pb.WaitEdge) error {
 	if s == nil || s.last.deadlock == nil {
 		return fmt.Errorf("session %s is not a deadlock victim", sessionID)
 	}
-	if !s.last.deadlock.hasCycle {
+	return m.CheckVictim(s.last.deadlock, sessionID, cycle)
+}
+
+// CheckVictim returns an error unless the session is the victim of d, and cycle is valid for it.
+// The session may have ended since, because an expiry can cause a deadlock (N15).
+func (m *Live) CheckVictim(d *Deadlock, sessionID string, cycle []*pb.WaitEdge) error {
+	if sessionID != d.victim {
+		return fmt.Errorf("the victim is %s, want %s", sessionID, d.victim)
+	}
+	if !d.hasCycle {
 		if len(cycle) > 0 {
 			return fmt.Errorf("a victim after the first %d has a cycle: %v", maxCycles, cycle)
 		}
@@ -130,7 +142,6 @@ func (m *Live) CheckCycle(sessionID string, cycle []*pb.WaitEdge) error {
 		return fmt.Errorf("cycle has %d edges, want 1 to %d", len(cycle), maxCycleEdges)
 	}
 
-	d := s.last.deadlock
 	at := d.victim
 	visited := map[string]bool{}
 	for i, e := range cycle {
@@ -152,7 +163,7 @@ func (m *Live) CheckCycle(sessionID string, cycle []*pb.WaitEdge) error {
 	return nil
 }
 
-func (d *deadlock) contains(want *pb.WaitEdge) bool {
+func (d *Deadlock) contains(want *pb.WaitEdge) bool {
 	for _, e := range d.edges {
 		waiter := e.waiter.session.info
 		blocker := e.blocker.session.info

@@ -37,32 +37,32 @@ func (m *Live) compatible(c *claim) bool {
 
 // advanceQueues applies Q3 to every lock, in name order (N3).
 func (m *Live) advanceQueues() {
-	blocked := map[string]bool{}
 	byLock := func(a, b *claim) int { return strings.Compare(a.lock, b.lock) }
-	byName := slices.SortedStableFunc(slices.Values(m.queue), byLock)
-	for _, c := range byName {
-		if blocked[c.lock] || !m.compatible(c) {
-			blocked[c.lock] = true
-			continue
+	for _, c := range slices.SortedFunc(slices.Values(m.queue), byLock) {
+		m.advanceQueue(c.lock)
+	}
+}
+
+// advanceQueue applies Q3 to one lock. It stops at a set, which must wait for its turn (N15).
+func (m *Live) advanceQueue(lock string) {
+	for _, c := range onLock(m.queue, lock) {
+		if c.request.isSet() || !m.compatible(c) {
+			return
 		}
-		m.queue = without(m.queue, c)
+		m.dequeue(c)
 		m.grant(c)
 	}
 }
 
-// grant turns c into a lease that starts now (Q2, N4, N11, N13).
+// grant turns c into a lease that starts now (Q2, N11, N13).
 func (m *Live) grant(c *claim) {
 	r := m.record(c.lock)
 	r.counter++
 	m.records[c.lock] = r
 	m.recordVersion(c)
-	c.status = pb.AcquireStatus_ACQUIRE_STATUS_GRANTED
 	c.token = r.counter
 	c.since = m.now
 	c.deadline = never
-	if c.ttl > 0 {
-		c.deadline = m.now + c.ttl
-	}
 
 	holders := onLock(m.leases, c.lock)
 	m.note("L1 more than 20 holders", len(holders) > 20)
@@ -78,13 +78,33 @@ func (m *Live) grant(c *claim) {
 	}
 	m.leases = append(m.leases, c)
 	m.Granted = append(m.Granted, c.lock)
+	if len(c.request.taken()) == len(c.request.claims) {
+		m.complete(c.request)
+	}
 }
 
-// endLease ends c and starts its minimum hold, if any (N10). The caller must advance the queues.
+// complete marks a request that has all its locks as granted, and starts its TTLs and minimum holds
+// (N4, N10, N15).
+func (m *Live) complete(r *acquisition) {
+	r.status = pb.AcquireStatus_ACQUIRE_STATUS_GRANTED
+	for _, c := range r.claims {
+		m.note("N15 ttl starts after the lease", c.ttl > 0 && c.since < m.now)
+		m.note("N15 min_hold starts after the lease", c.minHold > 0 && c.since < m.now)
+		if c.ttl > 0 {
+			c.deadline = m.now + c.ttl
+		}
+		c.minHoldEnd = m.now + c.minHold
+	}
+}
+
+// endLease ends c and starts its minimum hold, if any (N10). The caller must advance the queue.
 func (m *Live) endLease(c *claim) {
 	m.leases = without(m.leases, c)
-	c.status = pb.AcquireStatus_ACQUIRE_STATUS_ENDED
-	early := m.now < c.minHoldEnd()
+	if c.request.status == pb.AcquireStatus_ACQUIRE_STATUS_GRANTED {
+		c.request.status = pb.AcquireStatus_ACQUIRE_STATUS_ENDED
+		c.request.lock = c.lock
+	}
+	early := m.now < c.minHoldEnd
 	m.note("N10 revoked lease leaves no hold", early && c.revoked)
 	if early && !c.revoked {
 		m.minHolds = append(m.minHolds, c)

@@ -2,6 +2,7 @@ package reference
 
 import (
 	"cmp"
+	"fmt"
 	"strings"
 	"time"
 	"unicode"
@@ -12,11 +13,14 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// ClusterVersion is the newest version of the rules that [Live] models. Behavior that a version
-// introduced applies only once a command has enabled that version.
-const ClusterVersion = 2
+// ClusterVersion is the newest version of the rules that [Live] models. Behavior that a later
+// version introduces must apply only once a command has enabled that version.
+const ClusterVersion = 1
 
 const day = 24 * time.Hour
+
+// maxSetSize is the number of locks that an acquire can name (N15).
+const maxSetSize = 10_000
 
 // dispatch runs a request whose fields are valid.
 func (m *Live) dispatch(cmd *pb.Command) *pb.Response {
@@ -77,24 +81,10 @@ func invalidField(req *pb.Request) string {
 		return checkSession(op.CloseSession)
 	case *pb.Request_Acquire:
 		r := op.Acquire
-		shared := r.Mode == pb.Mode_MODE_SHARED
-		alwaysQueues := !r.NoWait && r.MaxQueue == 0
-		_, knownMode := pb.Mode_name[int32(r.Mode)]
 		return cmp.Or(
 			checkSession(r),
 			check("seq", r.Seq > 0),
-			checkName("lock", r.Lock),
-			check("mode", knownMode),
-			checkDuration("ttl", r.Ttl, time.Millisecond, day),
-			checkDuration("min_hold", r.MinHold, 0, day),
-			check("min_hold", !shared || r.MinHold.AsDuration() == 0),
-			check("limit", shared || r.Limit == 0),
-			check("latest", r.Latest >= 0),
-			check("latest", r.Latest == 0 || !shared),
-			check("latest", r.Latest == 0 || alwaysQueues),
-			check("once", r.Once == "" || !shared),
-			check("once", r.Once == "" || checkOnce(r.Once) == ""),
-			checkDuration("waited", r.Waited, 0, never),
+			checkLocks(r),
 			checkDuration("poll_timeout", r.PollTimeout, 0, never))
 	case *pb.Request_CancelAcquire:
 		return cmp.Or(checkSession(op.CancelAcquire), check("seq", op.CancelAcquire.Seq > 0))
@@ -128,6 +118,53 @@ func invalidField(req *pb.Request) string {
 		return checkSession(op.GetWaitChain)
 	}
 	return ""
+}
+
+// checkLocks accepts one lock, a set, or neither a lock nor an option, as in a retry (N15).
+func checkLocks(r *pb.AcquireRequest) string {
+	inline := inlineClaim(r)
+	if len(r.Locks) == 0 {
+		if isEmpty(inline) {
+			return ""
+		}
+		return checkClaim(inline)
+	}
+	if !isEmpty(inline) || len(r.Locks) > maxSetSize {
+		return "locks"
+	}
+	named := map[string]bool{}
+	for i, c := range r.Locks {
+		if field := cmp.Or(checkClaim(c), check("lock", !named[c.Lock])); field != "" {
+			return fmt.Sprintf("locks[%d].%s", i, field)
+		}
+		named[c.Lock] = true
+	}
+	return ""
+}
+
+// isEmpty reports whether c has no lock and no option. A zero option is unset (N5).
+func isEmpty(c *pb.Claim) bool {
+	hasDuration := c.Ttl.AsDuration() != 0 || c.MinHold.AsDuration() != 0
+	hasNumber := c.Mode != 0 || c.MaxQueue != 0 || c.Limit != 0 || c.Latest != 0
+	return c.Lock == "" && c.Once == "" && !c.NoWait && !hasDuration && !hasNumber
+}
+
+func checkClaim(c *pb.Claim) string {
+	shared := c.Mode == pb.Mode_MODE_SHARED
+	alwaysQueues := !c.NoWait && c.MaxQueue == 0
+	_, knownMode := pb.Mode_name[int32(c.Mode)]
+	return cmp.Or(
+		checkName("lock", c.Lock),
+		check("mode", knownMode),
+		checkDuration("ttl", c.Ttl, time.Millisecond, day),
+		checkDuration("min_hold", c.MinHold, 0, day),
+		check("min_hold", !shared || c.MinHold.AsDuration() == 0),
+		check("limit", shared || c.Limit == 0),
+		check("latest", c.Latest >= 0),
+		check("latest", c.Latest == 0 || !shared),
+		check("latest", c.Latest == 0 || alwaysQueues),
+		check("once", c.Once == "" || !shared),
+		check("once", c.Once == "" || checkOnce(c.Once) == ""))
 }
 
 func check(field string, valid bool) string {

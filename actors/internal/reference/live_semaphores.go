@@ -9,9 +9,6 @@ import (
 
 // need returns the number of holders that keep a queued request waiting (N11).
 func (m *Live) need(waiter *claim) uint32 {
-	if m.version < 2 {
-		return 1
-	}
 	requests := onLock(m.queue, waiter.lock)[:m.position(waiter)]
 	isExclusive := func(c *claim) bool { return c.mode != pb.Mode_MODE_SHARED }
 	if slices.ContainsFunc(requests, isExclusive) || slices.ContainsFunc(onLock(m.leases, waiter.lock), isExclusive) {
@@ -28,7 +25,7 @@ func (m *Live) need(waiter *claim) uint32 {
 
 // holdersAmong returns the leases on lock whose sessions have one of the given queued requests.
 func (m *Live) holdersAmong(waiters []*claim, lock string) []*claim {
-	return filter(onLock(m.leases, lock), func(h *claim) bool { return slices.Contains(waiters, h.session.last) })
+	return filter(onLock(m.leases, lock), func(h *claim) bool { return slices.Contains(waiters, h.session.queued) })
 }
 
 // stuck returns the requests of the stuck sessions (N11).
@@ -52,7 +49,7 @@ func (m *Live) circular(lock string) []*claim {
 	next := map[string][]string{}
 	for _, h := range m.leases {
 		if h.session.waiting() {
-			next[h.lock] = append(next[h.lock], h.session.last.lock)
+			next[h.lock] = append(next[h.lock], h.session.queued.lock)
 		}
 	}
 	ahead := reachable(next, lock)

@@ -17,7 +17,7 @@ func (m *Live) openSession(id, user string, req *pb.OpenSessionRequest) *pb.Resp
 		info:     info,
 		ttl:      ttl,
 		deadline: m.now + ttl,
-		last:     &claim{},
+		last:     &acquisition{},
 	})
 	return &pb.Response{Result: &pb.Response_OpenSession{OpenSession: &pb.OpenSessionResponse{SessionId: id}}}
 }
@@ -57,71 +57,40 @@ func (m *Live) endSession(s *session) {
 
 // acquire implements N5.
 func (m *Live) acquire(s *session, req *pb.AcquireRequest) *pb.Response {
-	args := arguments{
-		lock:     req.Lock,
-		mode:     cmp.Or(req.Mode, pb.Mode_MODE_EXCLUSIVE),
-		ttl:      req.Ttl.AsDuration(),
-		minHold:  req.MinHold.AsDuration(),
-		noWait:   req.NoWait,
-		maxQueue: req.MaxQueue,
-		limit:    req.Limit,
-		latest:   req.Latest,
-		once:     req.Once,
-	}
-
 	if req.Seq < s.last.seq {
 		return reject(pb.Reason_REASON_STALE_REQUEST)
 	}
+	args := normalize(req)
 	retry := req.Seq == s.last.seq
+	omitted := len(args) == 0
+	if omitted && !retry {
+		m.note("N15 new request without locks", true)
+		return invalid("lock")
+	}
+	same := slices.EqualFunc(args, s.last.claims, func(a arguments, c *claim) bool { return a == c.arguments })
 	canceled := s.last.status == pb.AcquireStatus_ACQUIRE_STATUS_CANCELED
-	if retry && args != s.last.arguments && !canceled {
+	if retry && !omitted && !same && !canceled {
 		m.note("N5 retry with different arguments", true)
+		m.note("N15 retry with a different set", len(args) > 1)
 		return invalid("seq")
 	}
 
-	m.note("N15 retry with waited", retry && s.waiting() && req.Waited != nil)
 	m.note("N5 retry in "+s.last.status.String(), retry)
+	m.note("N15 retry without locks in "+s.last.status.String(), omitted && s.last.isSet())
 	s.deadline = m.now + s.ttl
 	if !retry {
 		m.note("N5 higher seq withdraws", s.waiting())
 		m.withdraw(s, pb.AcquireStatus_ACQUIRE_STATUS_CANCELED)
-		waited := min(req.Waited.AsDuration(), 30*day)
-		s.last = &claim{arguments: args, session: s, seq: req.Seq, since: m.now, began: m.now - waited}
-		m.decide(s.last)
+		m.takeTurns()
+		r := &acquisition{session: s, seq: req.Seq, lock: args[0].lock, number: m.newNumber(), since: m.now}
+		for _, a := range args {
+			r.claims = append(r.claims, &claim{arguments: a, request: r, session: s, number: r.number})
+		}
+		s.last = r
+		m.arrive(r)
+		m.takeTurns()
 	}
-	return &pb.Response{Result: &pb.Response_Acquire{Acquire: m.describeAcquire(s.last)}}
-}
-
-// decide sets the status of a new request, checking in the order of N5.
-func (m *Live) decide(c *claim) {
-	position := uint32(len(onLock(m.queue, c.lock))) + 1
-	ownLeases := ownedBy(m.leases, c.session)
-	queueFull := c.maxQueue > 0 && position > c.maxQueue
-	outdated := c.latest > 0 && c.latest < m.highestVersion(c.lock)
-	switch {
-	case len(onLock(ownLeases, c.lock)) > 0:
-		c.status = pb.AcquireStatus_ACQUIRE_STATUS_ALREADY_HELD
-	case slices.Contains(m.doneValues(c.lock), c.once):
-		m.note("N14 done precedes replaced", outdated)
-		m.note("N14 done precedes locked", c.noWait && m.inUse(c.lock))
-		c.status = pb.AcquireStatus_ACQUIRE_STATUS_DONE
-	case outdated:
-		m.note("N13 below the recorded version", c.latest < m.recordedVersion(c.lock))
-		m.note("N13 below only a queued version", c.latest >= m.recordedVersion(c.lock))
-		c.status = pb.AcquireStatus_ACQUIRE_STATUS_REPLACED
-	case position == 1 && m.compatible(c):
-		m.grant(c)
-	case c.noWait || queueFull:
-		m.note("N5 max_queue exceeded", !c.noWait)
-		c.status = pb.AcquireStatus_ACQUIRE_STATUS_LOCKED
-	default:
-		m.note("N5 max_queue reached", position == c.maxQueue)
-		c.status = pb.AcquireStatus_ACQUIRE_STATUS_QUEUED
-		m.enqueue(c)
-		replaces := m.position(c) < position
-		m.resolveDeadlocks(c.session)
-		m.note("N13 replacement is a deadlock victim", replaces && c.deadlock != nil)
-	}
+	return &pb.Response{Result: &pb.Response_Acquire{Acquire: m.describeAcquire(s.last, req)}}
 }
 
 // cancelAcquire implements N6.
@@ -134,21 +103,27 @@ func (m *Live) cancelAcquire(s *session, req *pb.CancelAcquireRequest) *pb.Respo
 	m.note("N6 higher seq withdraws", req.Seq > s.last.seq && s.waiting())
 	m.withdraw(s, canceled)
 	if req.Seq > s.last.seq {
-		s.last = &claim{seq: req.Seq, status: canceled}
+		s.last = &acquisition{seq: req.Seq, status: canceled}
 	}
-	m.note("N10 late cancel", slices.Contains(m.minHolds, s.last))
 	if s.last.status == pb.AcquireStatus_ACQUIRE_STATUS_GRANTED {
-		m.endLease(s.last)
 		s.last.status = canceled
 	}
-	m.minHolds = without(m.minHolds, s.last)
-	m.advanceQueues()
+	for _, c := range s.last.taken() {
+		m.note("N10 late cancel", slices.Contains(m.minHolds, c))
+		if slices.Contains(m.leases, c) {
+			m.note("N15 cancel releases the remaining leases", s.last.status != canceled)
+			m.endLease(c)
+		}
+		m.minHolds = without(m.minHolds, c)
+		m.advanceQueue(c.lock)
+	}
 	resp := &pb.CancelAcquireResponse{Status: s.last.status}
 	return &pb.Response{Result: &pb.Response_CancelAcquire{CancelAcquire: resp}}
 }
 
-// release implements the first half of N7, and N15.
+// release implements the first half of N7.
 func (m *Live) release(s *session, req *pb.ReleaseRequest) *pb.Response {
+	m.activity = "a release"
 	c := withToken(ownedBy(m.leases, s), req.Lock, req.Token)
 	if c != nil {
 		m.endLease(c)
@@ -159,9 +134,11 @@ func (m *Live) release(s *session, req *pb.ReleaseRequest) *pb.Response {
 		m.note("N10 late skip_min_hold", c == nil)
 		m.minHolds = without(m.minHolds, hold)
 	}
-	m.advanceQueues()
-	resp := &pb.ReleaseResponse{Released: c != nil, Revoked: c != nil && c.revoked}
-	m.note("N15 yields a revoked lease", req.Yielded && resp.Revoked)
+	m.advanceQueue(req.Lock)
+	if c != nil {
+		m.cancelIfKept(c)
+	}
+	resp := &pb.ReleaseResponse{Released: c != nil}
 	return &pb.Response{Result: &pb.Response_Release{Release: resp}}
 }
 
@@ -189,15 +166,18 @@ func (m *Live) revoke(req *pb.RevokeRequest) *pb.Response {
 		c.revoke()
 		if req.Force {
 			m.endLease(c)
-		} else {
+			m.advanceQueue(c.lock)
+		}
+		m.cancelIfKept(c)
+		if slices.Contains(m.leases, c) {
 			resp.Lease = m.describeLease(c)
 		}
 	}
 	if hold := withToken(m.minHolds, req.Lock, req.Token); hold != nil && req.Force {
 		m.note("N9 force clears a minimum hold", true)
 		m.minHolds = without(m.minHolds, hold)
+		m.advanceQueue(req.Lock)
 	}
-	m.advanceQueues()
 	return &pb.Response{Result: &pb.Response_Revoke{Revoke: resp}}
 }
 
@@ -228,13 +208,11 @@ func (m *Live) abort(s *session, status pb.AcquireStatus) {
 // withdraw removes the session's queued request, if any, and gives it a final status.
 func (m *Live) withdraw(s *session, status pb.AcquireStatus) {
 	if s.waiting() {
-		s.last.status = status
-		m.queue = without(m.queue, s.last)
-		m.advanceQueues()
+		m.fail(s.last, status)
 	}
 }
 
-func (s *session) waiting() bool { return s.last.status == pb.AcquireStatus_ACQUIRE_STATUS_QUEUED }
+func (s *session) waiting() bool { return s.queued != nil }
 
 func (c *claim) revoke() {
 	c.deadline = c.expiry()

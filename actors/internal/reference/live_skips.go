@@ -46,14 +46,18 @@ func (m *Live) recordVersion(c *claim) {
 	m.values[lockKey{c.lock, LatestKey}] = strconv.FormatInt(c.latest, 10)
 }
 
-// enqueue puts c in the place of the queued requests with lower versions (N13), or else at the end
-// of the queue (Q1).
-func (m *Live) enqueue(c *claim) {
+// isOutdated reports whether the lock of c has queued or recorded a higher version (N13).
+func (m *Live) isOutdated(c *claim) bool { return c.latest > 0 && c.latest < m.highestVersion(c.lock) }
+
+// replace puts c in the place of the queued requests with lower versions, and reports whether there
+// were any (N13).
+func (m *Live) replace(c *claim) bool {
 	waiters := onLock(m.queue, c.lock)
 	lower := filter(waiters, func(w *claim) bool { return w.latest > 0 && w.latest < c.latest })
 	if len(lower) == 0 {
-		m.queue = append(m.queue, c)
-		return
+		m.note("N15 version waits behind a later arrival",
+			c.latest > 0 && find(waiters, func(w *claim) bool { return w.number > c.request.number }) != nil)
+		return false
 	}
 
 	behind := waiters[m.position(lower[0]):]
@@ -62,12 +66,28 @@ func (m *Live) enqueue(c *claim) {
 	m.note("N13 replaces ahead of a semaphore waiter", find(behind, func(w *claim) bool { return w.limit > 0 }) != nil)
 	m.note("N13 inherits a wait", lower[0].since < c.since)
 
-	c.since = lower[0].since
-	m.queue = slices.Insert(m.queue, slices.Index(m.queue, lower[0]), c)
-	for _, w := range lower {
-		w.status = pb.AcquireStatus_ACQUIRE_STATUS_REPLACED
-		m.queue = without(m.queue, w)
+	c.since = min(c.since, lower[0].since)
+	c.number = lower[0].number
+	m.enqueue(c)
+	m.skip(c.lock, lower, pb.AcquireStatus_ACQUIRE_STATUS_REPLACED)
+	return true
+}
+
+// skip withdraws some of a lock's waiters in one change. The sets among them then release their
+// leases (N15).
+func (m *Live) skip(lock string, waiters []*claim, status pb.AcquireStatus) {
+	for _, c := range waiters {
+		m.dequeue(c)
 	}
+	m.advanceQueue(lock)
+	for _, c := range waiters {
+		m.fail(c.request, status)
+	}
+}
+
+// isDone reports whether the lock of c has recorded its value (N14).
+func (m *Live) isDone(c *claim) bool {
+	return c.once != "" && slices.Contains(m.doneValues(c.lock), c.once)
 }
 
 // doneValues returns the lock's recorded values, oldest first (N14).
@@ -99,12 +119,8 @@ func (m *Live) markDone(req *pb.MarkDoneRequest) *pb.Response {
 	done := filter(onLock(m.queue, req.Lock), func(c *claim) bool { return c.once == req.Once })
 	m.note("N14 withdraws several", len(done) > 1)
 	m.note("N14 withdraws for a rewritten record", recorded && len(done) > 0)
-	for _, c := range done {
-		c.status = pb.AcquireStatus_ACQUIRE_STATUS_DONE
-		m.queue = without(m.queue, c)
-	}
 	grants := len(m.Granted)
-	m.advanceQueues()
-	m.note("N14 withdrawal lets a reader in", len(m.Granted) > grants)
+	m.skip(req.Lock, done, pb.AcquireStatus_ACQUIRE_STATUS_DONE)
+	m.note("N14 withdrawal lets a reader in", slices.Contains(m.Granted[grants:], req.Lock))
 	return &pb.Response{Result: &pb.Response_MarkDone{MarkDone: &pb.MarkDoneResponse{}}}
 }

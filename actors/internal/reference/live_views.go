@@ -28,6 +28,7 @@ func (m *Live) getSession(req *pb.GetSessionRequest) *pb.Response {
 		return reject(pb.Reason_REASON_SESSION_NOT_FOUND)
 	}
 	resp := &pb.GetSessionResponse{Session: m.describeSession(s)}
+	resp.Session.Requested = m.describeRequested(s)
 	for _, l := range resp.Session.Leases {
 		if len(onLock(m.queue, l.Lock)) > 0 {
 			resp.Contended = append(resp.Contended, m.describeLock(l.Lock, maxSummary))
@@ -82,8 +83,8 @@ func (m *Live) getWaitChain(req *pb.GetWaitChainRequest) *pb.Response {
 		m.note("N11 wait chain has a circular holder", len(circular) > 0)
 		for _, h := range m.listedHolders(chain[i].lock, maxSummary) {
 			leadsOn := h.session.waiting() && !slices.Contains(circular, h)
-			if leadsOn && !slices.Contains(chain, h.session.last) {
-				chain = append(chain, h.session.last)
+			if leadsOn && !slices.Contains(chain, h.session.queued) {
+				chain = append(chain, h.session.queued)
 			}
 		}
 	}
@@ -103,11 +104,22 @@ func (m *Live) getWaitChain(req *pb.GetWaitChainRequest) *pb.Response {
 	return &pb.Response{Result: &pb.Response_GetWaitChain{GetWaitChain: resp}}
 }
 
-func (m *Live) describeAcquire(c *claim) *pb.AcquireResponse {
-	resp := &pb.AcquireResponse{Status: c.status}
-	switch c.status {
-	case pb.AcquireStatus_ACQUIRE_STATUS_GRANTED:
-		resp.Lease = m.describeLease(c)
+// describeAcquire returns the response to req, which is r or a retry of it.
+func (m *Live) describeAcquire(r *acquisition, req *pb.AcquireRequest) *pb.AcquireResponse {
+	resp := &pb.AcquireResponse{Status: r.status}
+	if r.status == pb.AcquireStatus_ACQUIRE_STATUS_GRANTED {
+		if !r.isSet() {
+			resp.Lease = m.describeLease(r.claims[0])
+		}
+		if req.Lock == "" {
+			resp.Leases = m.describeInNameOrder(r.claims)
+		}
+		return resp
+	}
+
+	resp.Lock = r.lock
+	c := find(r.claims, func(c *claim) bool { return c.lock == r.lock })
+	switch r.status {
 	case pb.AcquireStatus_ACQUIRE_STATUS_QUEUED, pb.AcquireStatus_ACQUIRE_STATUS_LOCKED:
 		lock := m.describeLock(c.lock, maxSummary)
 		resp.Position = m.position(c)
@@ -143,7 +155,7 @@ func (m *Live) describeLock(name string, limit int) *pb.Lock {
 		lock.Waiters = append(lock.Waiters, m.describeWaiter(c))
 	}
 	for _, c := range onLock(m.minHolds, name) {
-		remaining := durationpb.New(c.minHoldEnd() - m.now)
+		remaining := durationpb.New(c.minHoldEnd - m.now)
 		lock.MinHold = &pb.MinHold{Token: c.token, Remaining: remaining, Session: c.session.info}
 	}
 	return lock
@@ -159,14 +171,36 @@ func (m *Live) describeSession(s *session) *pb.Session {
 		LeaseCount: uint32(len(leases)),
 	}
 	if s.waiting() {
-		view.WaitingFor = s.last.lock
+		view.WaitingFor = s.queued.lock
+		view.RequestedCount = uint32(len(s.last.claims))
 	}
 	return view
 }
 
+// describeRequested returns the locks of the session's queued request, if it has one (N15).
+func (m *Live) describeRequested(s *session) (locks []*pb.RequestedLock) {
+	if !s.waiting() {
+		return nil
+	}
+	for _, c := range s.last.claims {
+		state := pb.RequestedLock_STATE_FREE
+		if c.token != 0 {
+			state = pb.RequestedLock_STATE_KEPT
+		} else if m.busy(c) {
+			state = pb.RequestedLock_STATE_BUSY
+		}
+		locks = append(locks, &pb.RequestedLock{Lock: c.lock, Mode: c.mode, Limit: c.limit, State: state})
+	}
+	return locks
+}
+
 // describeLeases returns the session's leases in lock-name order.
-func (m *Live) describeLeases(s *session) (leases []*pb.Lease) {
-	for _, c := range ownedBy(m.leases, s) {
+func (m *Live) describeLeases(s *session) []*pb.Lease {
+	return m.describeInNameOrder(ownedBy(m.leases, s))
+}
+
+func (m *Live) describeInNameOrder(claims []*claim) (leases []*pb.Lease) {
+	for _, c := range claims {
 		leases = append(leases, m.describeLease(c))
 	}
 	slices.SortFunc(leases, func(a, b *pb.Lease) int { return strings.Compare(a.Lock, b.Lock) })
@@ -195,13 +229,17 @@ func (m *Live) describeHolder(c *claim) *pb.Holder {
 }
 
 func (m *Live) describeWaiter(c *claim) *pb.Waiter {
-	m.note("N15 reports an earlier wait", c.began < c.since)
+	var setSize uint32
+	if c.request.isSet() {
+		setSize = uint32(len(c.request.claims))
+	}
 	return &pb.Waiter{
 		Session:   c.session.info,
 		Mode:      c.mode,
 		Limit:     c.limit,
 		Position:  m.position(c),
-		WaitedFor: durationpb.New(m.now - min(c.since, c.began)),
+		WaitedFor: durationpb.New(m.now - c.since),
+		SetSize:   setSize,
 		Latest:    c.latest,
 		Once:      c.once,
 	}
