@@ -121,7 +121,8 @@ func newLedger(repeated []*pb.Event) *ledger {
 
 func (l *ledger) begin(e *pb.Event) { l.claims[e.Lock] = append(l.claims[e.Lock], proto.CloneOf(e)) }
 
-// enqueue adds a request at its position, which for a replacement is not the last (N13).
+// enqueue adds a request at its position, which for a replacement or a set need not be the last
+// (N13, N15).
 func (l *ledger) enqueue(e *pb.Event) {
 	var position uint32
 	for i, claim := range l.claims[e.Lock] {
@@ -221,12 +222,25 @@ func addUp(chapters []*chapter) (*ledger, error) {
 			if j > 0 && e.Command < c.events[j-1].Command {
 				err = errors.New("it follows a later command")
 			}
+			if e.Cause == pb.Cause_CAUSE_MOVED && !isQueuedAgain(e, c.events[j+1:]) && e.Command < c.last {
+				err = errors.New("its command does not queue the set again")
+			}
 			if err != nil {
 				return nil, fmt.Errorf("%s has %v, but %w", c.name, e, err)
 			}
 		}
 	}
 	return l, nil
+}
+
+// isQueuedAgain reports whether the command that has moved a set goes on to queue it (N15).
+func isQueuedAgain(move *pb.Event, later []*pb.Event) bool {
+	for _, e := range later {
+		if e.Session.GetId() == move.Session.Id {
+			return e.Command == move.Command && e.Type == pb.EventType_EVENT_TYPE_QUEUED
+		}
+	}
+	return false
 }
 
 // checkHistory checks that a member's files add up to its state, and returns the number of gaps.
@@ -265,7 +279,7 @@ func ledgerOf(state []*pb.SnapshotRecord) *ledger {
 	l := newLedger(nil)
 	for _, record := range state {
 		lock := record.GetLock()
-		for _, c := range lock.GetClaims() {
+		for _, c := range lock.GetEntries() {
 			e := &pb.Event{
 				Type: pb.EventType_EVENT_TYPE_GRANTED, Lock: lock.Name, Session: sessions[c.SessionId], Token: c.Token,
 				Mode: c.Options.Mode, Slot: &c.Slot, Limit: c.Options.Limit, Revoked: c.Revoked,

@@ -61,7 +61,10 @@ func (m *testMember) sendRandom(commands []*pb.Command, sessions map[string]stri
 
 func TestE3_HistoryHasTheEventsOfWatch(t *testing.T) {
 	t.Parallel()
-	for seed, profile := range sized(randomlog.LiveProfiles[:2], randomlog.LiveProfiles) {
+	sample := slices.DeleteFunc(slices.Clone(randomlog.LiveProfiles), func(p randomlog.LiveProfile) bool {
+		return !slices.Contains([]string{"expiry", "minimum holds", "sets"}, p.Name)
+	})
+	for seed, profile := range sized(sample, randomlog.LiveProfiles) {
 		runBubble(t, profile.Name, func(t *testing.T) {
 			commands := randomlog.Commands(uint64(seed), profile)
 			sessions := map[string]string{}
@@ -112,6 +115,7 @@ func asWatched(e *pb.Event) *pb.Event {
 		Revision: e.Revision, Type: e.Type, Time: e.Time, Lock: e.Lock, Session: e.Session, Mode: e.Mode, Token: e.Token,
 		Slot: e.Slot, Cause: e.Cause, User: e.User, Cycle: e.Cycle, Key: e.Key, AcceptedToken: e.AcceptedToken,
 		Latest: e.Latest, Once: e.Once, Position: e.Position, Successor: e.Successor,
+		SetSize: e.SetSize, Partial: e.Partial,
 	}
 }
 

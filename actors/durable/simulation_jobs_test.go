@@ -22,10 +22,18 @@ type workload struct {
 	fleet *fleet
 
 	mu      sync.Mutex
-	holders map[string]*client.Lease // by lock
-	tokens  map[string]lease.Token   // the highest one granted, by lock
+	holders map[string]heldLease   // by lock
+	tokens  map[string]lease.Token // the highest one granted, by lock
 	grants  map[grant]bool
 	written map[string]lease.Token // the last acknowledged value, by lock
+	sets    int                    // the number that were granted
+}
+
+// A heldLease is a lease as its job sees it.
+type heldLease interface {
+	Lock() string
+	Token() lease.Token
+	Deadline() time.Time
 }
 
 type grant struct {
@@ -48,7 +56,7 @@ func newWorkload(rng *rand.Rand, trace *trace, fleet *fleet) *workload {
 		rng:     rng,
 		trace:   trace,
 		fleet:   fleet,
-		holders: map[string]*client.Lease{},
+		holders: map[string]heldLease{},
 		tokens:  map[string]lease.Token{},
 		grants:  map[grant]bool{},
 		written: map[string]lease.Token{},
@@ -58,7 +66,7 @@ func newWorkload(rng *rand.Rand, trace *trace, fleet *fleet) *workload {
 func (w *workload) String() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return fmt.Sprint(len(w.grants), " grants")
+	return fmt.Sprint(len(w.grants), " grants, ", w.sets, " sets")
 }
 
 // run runs the jobs until ctx is done.
@@ -76,6 +84,11 @@ func (w *workload) run(ctx context.Context) {
 		} else {
 			running.Go(func() { w.runJob(ctx, j, client.New(w)) })
 		}
+	}
+	for i := range 5 {
+		locks := []string{"fast3", "set1", "set2", "set3", "set4"}
+		j := job{name: fmt.Sprint("sets", i), locks: locks, maxHold: 300 * time.Millisecond}
+		running.Go(func() { w.runSets(ctx, j) })
 	}
 	running.Go(func() { w.read(ctx) })
 	running.Wait()
@@ -149,7 +162,7 @@ func (w *workload) useLock(ctx context.Context, j job, cl *client.Client, sessio
 	return l.Release(ctx)
 }
 
-func isValid(l *client.Lease) bool { return time.Now().Before(l.Deadline()) }
+func isValid(l heldLease) bool { return time.Now().Before(l.Deadline()) }
 
 func (w *workload) lastToken(lock string) lease.Token {
 	w.mu.Lock()
@@ -158,7 +171,7 @@ func (w *workload) lastToken(lock string) lease.Token {
 }
 
 // recordGrant checks a new lease. The token earlier was granted before the lease was requested.
-func (w *workload) recordGrant(l *client.Lease, earlier lease.Token) {
+func (w *workload) recordGrant(l heldLease, earlier lease.Token) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	lock := l.Lock()
@@ -189,7 +202,7 @@ func (w *workload) write(ctx context.Context, cl *client.Client, l *client.Lease
 	return nil
 }
 
-func (w *workload) recordRelease(l *client.Lease) {
+func (w *workload) recordRelease(l heldLease) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.holders[l.Lock()] == l {
