@@ -99,7 +99,7 @@ func (m *testMember) answer(query string) (r report) {
 	for _, record := range m.records() {
 		if l := record.GetLock(); strings.HasPrefix(l.GetName(), contendedPrefix) {
 			r.Tokens[l.Name] = l.LastToken
-		} else if len(l.GetClaims()) > 0 {
+		} else if len(l.GetEntries()) > 0 {
 			r.Tokens[l.Name] = l.Entries[0].Token
 		}
 	}
