@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -66,7 +67,10 @@ func TestE3_HistoryHasTheEventsOfWatch(t *testing.T) {
 	})
 	for seed, profile := range sized(sample, randomlog.LiveProfiles) {
 		runBubble(t, profile.Name, func(t *testing.T) {
-			commands := randomlog.Commands(uint64(seed), profile)
+			// The history shortens a large name and metadata, and Watch does not (E3).
+			commands := slices.DeleteFunc(randomlog.Commands(uint64(seed), profile), func(cmd *pb.Command) bool {
+				return proto.Size(cmd.GetRequest().GetOpenSession()) > 1<<10
+			})
 			sessions := map[string]string{}
 			split := len(commands) / 3
 			m := start(t, tempDir(t), Config{})
