@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -61,9 +62,15 @@ func (m *testMember) sendRandom(commands []*pb.Command, sessions map[string]stri
 
 func TestE3_HistoryHasTheEventsOfWatch(t *testing.T) {
 	t.Parallel()
-	for seed, profile := range sized(randomlog.LiveProfiles[:2], randomlog.LiveProfiles) {
+	sample := slices.DeleteFunc(slices.Clone(randomlog.LiveProfiles), func(p randomlog.LiveProfile) bool {
+		return !slices.Contains([]string{"expiry", "minimum holds", "sets"}, p.Name)
+	})
+	for seed, profile := range sized(sample, randomlog.LiveProfiles) {
 		runBubble(t, profile.Name, func(t *testing.T) {
-			commands := randomlog.Commands(uint64(seed), profile)
+			// The history shortens a large name and metadata, and Watch does not (E3).
+			commands := slices.DeleteFunc(randomlog.Commands(uint64(seed), profile), func(cmd *pb.Command) bool {
+				return proto.Size(cmd.GetRequest().GetOpenSession()) > 1<<10
+			})
 			sessions := map[string]string{}
 			split := len(commands) / 3
 			m := start(t, tempDir(t), Config{})
@@ -112,6 +119,7 @@ func asWatched(e *pb.Event) *pb.Event {
 		Revision: e.Revision, Type: e.Type, Time: e.Time, Lock: e.Lock, Session: e.Session, Mode: e.Mode, Token: e.Token,
 		Slot: e.Slot, Cause: e.Cause, User: e.User, Cycle: e.Cycle, Key: e.Key, AcceptedToken: e.AcceptedToken,
 		Latest: e.Latest, Once: e.Once, Position: e.Position, Successor: e.Successor,
+		SetSize: e.SetSize, Partial: e.Partial,
 	}
 }
 
