@@ -16,6 +16,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 	"go.opentelemetry.io/otel/sdk/metric"
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
@@ -293,33 +294,41 @@ func TestRefusalMetrics(t *testing.T) {
 	})
 }
 
-func TestN15_MetricsCountYieldsAsWaiting(t *testing.T) {
+func TestN15_MetricsCountOneWaitPerSet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()
 		reader := metric.NewManualReader()
 		_, c := start(t, actors.Config{Meter: metric.NewMeterProvider(metric.WithReader(reader)).Meter("test")})
-		first := must(c.NewSession(ctx, "first"))
-		second := must(c.NewSession(ctx, "second"))
-		must(first.Acquire(ctx, "b"))
-		job := client.Job{Locks: []client.Claim{client.Lock("a"), client.Lock("b")}}
-		go c.Run(ctx, job, func(context.Context, *client.Group) error { return nil })
-		time.Sleep(time.Minute)
-		must(second.Acquire(ctx, "a"))
-		first.Close() // the job is granted b, finds a busy, yields b and waits for a
-		time.Sleep(time.Minute)
-
-		got := collect(t, reader)
-		for name, want := range map[string]float64{
-			"oldest_wait":         120,
-			"hold.duration.count": 1,
-			"refusals":            0,
-		} {
-			if got["lkactor."+name] != want {
-				t.Errorf("lkactor.%s = %v, want %v", name, got["lkactor."+name], want)
+		want := func(values map[string]float64) {
+			t.Helper()
+			got := collect(t, reader)
+			for name, want := range values {
+				if got["lkactor."+name] != want {
+					t.Errorf("lkactor.%s = %v, want %v", name, got["lkactor."+name], want)
+				}
 			}
 		}
+		first := must(c.NewSession(ctx, "first"))
+		second := must(c.NewSession(ctx, "second"))
+		job := must(c.NewSession(ctx, "job"))
+		defer job.Close()
+		must(first.Acquire(ctx, "b"))
+		set := &pb.AcquireRequest{
+			SessionId:   job.ID(),
+			Seq:         1,
+			Locks:       []*pb.Claim{{Lock: "a"}, {Lock: "b"}, {Lock: "c"}},
+			PollTimeout: durationpb.New(0),
+		}
+		must(c.Do(ctx, &pb.Request{Op: &pb.Request_Acquire{Acquire: set}}))
+		time.Sleep(time.Minute)
+		must(second.Acquire(ctx, "a"))
+		first.Close() // the job moves from b to a
+		time.Sleep(time.Minute)
+		want(map[string]float64{"oldest_wait": 120, "wait.duration.count": 0, "queue.length.count": 1, "refusals": 0})
+
 		second.Close()
 		synctest.Wait()
+		want(map[string]float64{"wait.duration": 120, "wait.duration.count": 1, "grants": 5})
 	})
 }
 

@@ -85,7 +85,7 @@ func newMetrics(meter metric.Meter) (*metrics, error) {
 		victims:   counter("lkactor.victims", "{session}", "Sessions aborted to break a deadlock."),
 		rejected:  counter("lkactor.requests.rejected", "{request}", "Requests rejected, by user and limit."),
 		waitTime: histogram("lkactor.wait.duration", "s",
-			"Time spent in a queue, by whether it ended in a grant."),
+			"The whole wait of a request, by whether it ended in a grant."),
 		holdTime:      histogram("lkactor.hold.duration", "s", "Duration of leases, by the cause of their end."),
 		commitTime:    histogram("lkactor.entry.duration", "s", "Time to commit and apply a log entry."),
 		queueLength:   histogram("lkactor.queue.length", "{request}", "Length of a queue after a request joined it."),
@@ -235,26 +235,29 @@ func (m *metrics) recordEvent(e *lease.Event) {
 		m.aborting = false
 		// A request that never waits, or takes the place of another, does not lengthen the queue.
 		replaces := e.Detail != nil && e.Detail.Predecessor != nil
-		if e.Cause == 0 && !replaces {
+		// A set counts only in its first queue, because it joins the later ones in the middle (N15).
+		hasWaited := e.Since < e.At
+		if e.Cause == 0 && !replaces && !hasWaited {
 			m.queueLength.Record(ctx, float64(e.Position))
 		}
 	case lease.EventGranted:
-		if e.FromQueue {
-			m.grants.Add(ctx, 1, waited...)
-			m.waitTime.Record(ctx, time.Duration(e.Waited).Seconds(), granted...)
-		} else {
+		// A set is granted most of its locks without having been in their queues (N15).
+		if !e.FromQueue && e.Waited == 0 {
 			m.grants.Add(ctx, 1, notWaited...)
+			return
+		}
+		m.grants.Add(ctx, 1, waited...)
+		if !e.Partial {
+			m.waitTime.Record(ctx, time.Duration(e.Waited).Seconds(), granted...)
 		}
 	case lease.EventWithdrawn:
 		// The wait of a replaced request goes on in its successor, which reports all of it (N13).
+		goesOn := e.Cause == lease.CauseReplaced || e.Cause == lease.CauseMoved
 		skippedAtOnce := e.Cause == lease.CauseDone && e.Waited == 0
-		if e.Cause != lease.CauseReplaced && !skippedAtOnce {
+		if !goesOn && !skippedAtOnce {
 			m.waitTime.Record(ctx, time.Duration(e.Waited).Seconds(), notGranted...)
 		}
 	case lease.EventLeaseEnded:
-		if e.Cause == lease.CauseYielded {
-			return // the job was still waiting (N15)
-		}
 		if m.byCause[e.Cause] == nil {
 			m.byCause[e.Cause] = []metric.RecordOption{metric.WithAttributes(attribute.Stringer("cause", e.Cause))}
 		}
@@ -264,7 +267,8 @@ func (m *metrics) recordEvent(e *lease.Event) {
 			m.expiries.Add(ctx, 1)
 		}
 	case lease.EventDeadlock:
-		// Each victim has its own event, but all victims of one acquire count as one deadlock.
+		// Each victim has its own event, but all victims of one acquire count as one deadlock. No
+		// set moves between them, and one that closes another deadlock is queued first (N15).
 		if !m.aborting {
 			m.aborting = true
 			m.deadlocks.Add(ctx, 1)

@@ -62,8 +62,20 @@ func (c Clock) Repeat(s machine.Snapshot) ([]*pb.Event, error) {
 		events = append(events, e)
 	}
 	for _, l := range locks {
+		var ahead int64 // the time of the previous request in the queue
 		for _, entry := range l.Entries {
-			add(entryEvent(entry, sessions[entry.SessionId]), l.Name, entry.Since, entry.Deadline)
+			e := entryEvent(entry, sessions[entry.SessionId])
+			at := entry.Since
+			if entry.Token == 0 {
+				// The events must stay in queue order, but a set that has waited elsewhere can be behind
+				// later arrivals (N15).
+				if at < ahead {
+					e.Since = c.wall(lease.Instant(at))
+					at = ahead
+				}
+				ahead = at
+			}
+			add(e, l.Name, at, entry.Deadline)
 		}
 		if hold := l.MinHold; hold != nil {
 			e := &pb.Event{Type: pb.EventType_EVENT_TYPE_MIN_HOLD_STARTED, Session: hold.Session, Token: hold.Token}

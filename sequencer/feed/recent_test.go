@@ -206,3 +206,27 @@ func TestA6_TimelineCountsValuesAndSuccessors(t *testing.T) {
 		t.Errorf("the log counts %d bytes, want %d", f.log.bytes, want)
 	}
 }
+
+func TestN15_SetHasOneWait(t *testing.T) {
+	f := newFleet(t)
+	f.Acquire("a", "A")
+	f.Request(&pb.AcquireRequest{SessionId: "job", Locks: []*pb.Claim{{Lock: "A"}, {Lock: "B"}, {Lock: "C"}}})
+	f.Acquire("b", "B")
+	f.Sleep(SamplePeriod)
+	f.Close("a")
+	f.Sleep(time.Second)
+	f.Close("b")
+	f.Acquire("other", "D")
+	f.Sleep(SamplePeriod - time.Second)
+
+	describe := func(x *pb.Interval) string { return fmt.Sprint(x.Session.Name, " ", x.Token, x.Duration.AsDuration()) }
+	machinetest.WantLines(t, f.timeline("A"), describe, "a 1 5s")
+	machinetest.WantLines(t, f.timeline("B"), describe, "b 1 6s", "job 0 1s")
+	s := f.feed.Samples(f.Now())[numSamples-1]
+	if s.Grants != 4 || s.MeanWait.AsDuration() != 3*time.Second || s.MaxWait.AsDuration() != 6*time.Second {
+		t.Errorf("got %v, want 4 grants, and waits of 6 s and 0 s", s)
+	}
+	if problems := f.problems(nil); len(problems) > 0 || len(f.feed.timelines.joined) > 0 {
+		t.Errorf("got the problems %v and the waits %v, want none", problems, f.feed.timelines.joined)
+	}
+}

@@ -20,6 +20,7 @@ type activity [numSamples + 1]sample
 type sample struct {
 	period    int64 // counted from instant 0
 	grants    uint32
+	requests  uint32  // a set has several grants, but one wait (N15)
 	totalWait float64 // in nanoseconds; an int64 could overflow
 	maxWait   lease.Duration
 }
@@ -39,6 +40,10 @@ func (a *activity) record(e *lease.Event) {
 		*s = sample{period: period}
 	}
 	s.grants++
+	if e.Partial {
+		return
+	}
+	s.requests++
 	s.totalWait += float64(e.Waited)
 	s.maxWait = max(s.maxWait, e.Waited)
 }
@@ -53,7 +58,7 @@ func (f *Feed) Samples(now lease.Instant) []*pb.GetStatsResponse_Sample {
 		if period >= 0 && f.activity.slot(period).period == period {
 			s = *f.activity.slot(period)
 		}
-		meanWait := s.totalWait / float64(max(s.grants, 1))
+		meanWait := s.totalWait / float64(max(s.requests, 1))
 		out = append(out, &pb.GetStatsResponse_Sample{
 			Grants:   s.grants,
 			MeanWait: durationpb.New(time.Duration(meanWait)),

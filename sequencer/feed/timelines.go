@@ -46,35 +46,63 @@ type timelines struct {
 	byLock map[string]*timeline
 	order  list.List // of lock names, least recently extended first
 	bytes  int
+
+	// joined says when each waiting set joined its current queue, by session ID. Its events have
+	// only the start of its whole wait (N15).
+	joined map[string]lease.Instant
 }
 
 // record adds an interval to the lock's timeline if e ends a lease or a wait.
 func (ts *timelines) record(e *lease.Event) {
 	switch {
-	case e.Type == lease.EventLeaseEnded, e.Type == lease.EventWithdrawn:
-		ended := interval{
-			client:  e.Client,
-			token:   e.Token,
-			start:   e.Since,
-			end:     e.At,
-			cause:   e.Cause,
-			revoked: e.Revoked,
-			latest:  e.Latest,
-			once:    e.Once,
+	case e.Type == lease.EventQueued && e.InSet():
+		ts.joined[e.Client.ID] = e.At
+	case e.Type == lease.EventLeaseEnded:
+		ts.addEnd(e, e.Since)
+	case e.Type == lease.EventWithdrawn:
+		// Moves are left out, because a herd of sets would displace all leases.
+		if start, ok := ts.leaveQueue(e); ok && e.Cause != lease.CauseMoved {
+			ts.addEnd(e, start)
 		}
-		bytes := wire.SessionSize(e.Client) + len(e.Once)
-		if e.Cause == lease.CauseReplaced {
-			ended.successor = e.Detail.Successor
-			if c := ended.successor.Client; c != nil {
-				bytes += wire.SessionSize(c)
-			}
-		}
-		ts.add(e.Lock, ended, bytes)
 	case e.FromQueue:
-		// The session and the value are counted later, when the lease ends.
-		wait := interval{client: e.Client, start: e.At.Add(-e.Waited), end: e.At, latest: e.Latest, once: e.Once}
-		ts.add(e.Lock, wait, 0)
+		if start, ok := ts.leaveQueue(e); ok {
+			// The session and the value are counted later, when the lease ends.
+			ts.add(e.Lock, interval{client: e.Client, start: start, end: e.At, latest: e.Latest, once: e.Once}, 0)
+		}
 	}
+}
+
+// leaveQueue returns when the request of e began to wait at its lock. That is unknown for a set that
+// was queued before the feed began.
+func (ts *timelines) leaveQueue(e *lease.Event) (start lease.Instant, ok bool) {
+	if !e.InSet() {
+		return e.At.Add(-e.Waited), true
+	}
+	start, ok = ts.joined[e.Client.ID]
+	delete(ts.joined, e.Client.ID)
+	return start, ok
+}
+
+// addEnd adds the lease that e ends, or the wait that it ends without a grant.
+func (ts *timelines) addEnd(e *lease.Event, start lease.Instant) {
+	ended := interval{
+		client:  e.Client,
+		token:   e.Token,
+		start:   start,
+		end:     e.At,
+		cause:   e.Cause,
+		revoked: e.Revoked,
+		latest:  e.Latest,
+		once:    e.Once,
+	}
+	bytes := wire.SessionSize(e.Client) + len(e.Once)
+	if e.Cause == lease.CauseReplaced {
+		ended.successor = e.Detail.Successor
+		if c := ended.successor.Client; c != nil {
+			bytes += wire.SessionSize(c)
+		}
+	}
+	ts.add(e.Lock, ended, bytes)
 }
 
 func (ts *timelines) add(lock string, ended interval, bytes int) {
