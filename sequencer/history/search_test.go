@@ -460,3 +460,26 @@ func TestReplacementKeepsItsPositionWhereFilesOverlap(t *testing.T) {
 		t.Errorf("got the requests and positions %q, want %q", got, want)
 	}
 }
+
+func TestSetKeepsItsPositionWhereFilesOverlap(t *testing.T) {
+	s, members, dirs := newService(t, 2)
+	acquire := func(name string, req *pb.AcquireRequest) { s.acquire(s.open("u", name, time.Hour), req) }
+	first := s.open("u", "first", time.Hour)
+	s.acquire(first, &pb.AcquireRequest{Lock: "A"})
+	acquire("set", &pb.AcquireRequest{Locks: []*pb.Claim{{Lock: "A"}, {Lock: "L"}}})
+	acquire("holder", &pb.AcquireRequest{Lock: "L"})
+	acquire("plain", &pb.AcquireRequest{Lock: "L"})
+	s.send("u", &pb.CloseSessionRequest{SessionId: first})
+	must(t, members[0].Stop())
+	acquire("late", &pb.AcquireRequest{Lock: "L"})
+	must(t, members[1].Stop())
+
+	found := search(t, &pb.ReadHistoryRequest{Client: "late"}, access.Local(), dirs...)
+	var got []string
+	for _, e := range found.ofType(pb.EventType_EVENT_TYPE_QUEUED) {
+		got = append(got, e.Session.Name)
+	}
+	if want := []string{"set", "plain", "late"}; !slices.Equal(got, want) {
+		t.Errorf("got the requests %q, want %q", got, want)
+	}
+}

@@ -98,9 +98,10 @@ func (f *explainFlags) nothingHeld() string {
 // writeEvents prints the state at --from, the matching events, the lost leases and a summary.
 func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writer) error {
 	var (
-		state  trace.State
-		losses []*trace.Loss
-		lost   int
+		state    trace.State
+		losses   []*trace.Loss
+		lost     int
+		hidMoves bool
 	)
 	// A search for problems alone leaves the other events out.
 	summary := trace.Summary{Partial: f.problems && log.IsHistory() && f.lock == "" && f.client == ""}
@@ -146,6 +147,13 @@ func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writ
 			return nil
 		}
 
+		if e.IsMove() && !f.moves {
+			hidMoves = true
+			if e.Kind == trace.Moved {
+				summary.HiddenMoves++
+			}
+			return nil
+		}
 		summary.Add(e)
 		if e.Loss != nil {
 			lost++
@@ -170,6 +178,9 @@ func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writ
 	}
 	ranking := waits.Ranking(end)
 	unchanged := f.qualify(log, "Nothing changed", " in this period")
+	if hidMoves {
+		unchanged = f.qualify(log, "Jobs only moved between queues (see --moves)", "")
+	}
 	isEmpty := summary.Events == 0 && !summary.Partial
 	switch {
 	case isEmpty && ranking != "" && !f.json:

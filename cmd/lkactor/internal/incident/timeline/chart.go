@@ -31,6 +31,7 @@ var (
 // A Chart collects events and draws them. The zero value is an empty chart.
 type Chart struct {
 	Title string
+	Moves bool // whether a set that leaves a queue for another gets a marker
 
 	summary trace.Summary
 	lanes   map[string]*lane
@@ -102,7 +103,7 @@ var symbols = []symbol{
 	{trace.Released, "released", "M-3 0a3 3 0 1 0 6 0a3 3 0 1 0-6 0Z"},
 	{trace.Expired, "expired", "M-8-4.5H0V4.5Z"},
 	{trace.Withdrawn, "left the queue", "M-4 0H4"},
-	{trace.Yielded, "yielded unused", "M2.5-4L-2 0L2.5 4"},
+	{trace.Moved, "moved to another queue", "M-4-2.5L0 2L4-2.5"},
 	{trace.Replaced, "replaced", "M0 5V-5M-4-1L0-5L4-1"},
 	{trace.Skipped, "skipped", "M-4-4L2 0L-4 4ZM4-4V4"},
 	{trace.Revoked, "revoked", "M0-4L4 0L0 4L-4 0Z"},
@@ -149,7 +150,7 @@ func (c *Chart) Add(e *trace.Event, visible bool) error {
 
 	text := fmt.Sprintf("At %s (%s): %s", e.At, e.Position, e.Text)
 	b := c.updateBar(e, text, visible)
-	if !visible {
+	if !visible || e.Kind == trace.Moved && !c.Moves {
 		return nil
 	}
 	c.summary.Add(e)
@@ -207,7 +208,7 @@ func (c *Chart) updateBar(e *trace.Event, text string, visible bool) *bar {
 			b.To = e.Expires.Seconds()
 		}
 		return b
-	case trace.Queued, trace.Granted, trace.Released, trace.Yielded, trace.Expired,
+	case trace.Queued, trace.Granted, trace.Released, trace.Moved, trace.Expired,
 		trace.Withdrawn, trace.Replaced, trace.Skipped:
 		delete(c.open, key)
 	default:
@@ -215,10 +216,6 @@ func (c *Chart) updateBar(e *trace.Event, text string, visible bool) *bar {
 	}
 
 	if b != nil && visible {
-		if e.Kind == trace.Yielded {
-			b.Wait = true
-			b.Label = b.Client + " waits for another lock"
-		}
 		b.To = e.At.Seconds()
 		b.Events = append(b.Events, text)
 		c.lane(e.Lock).Bars = append(c.lane(e.Lock).Bars, b)
@@ -249,6 +246,9 @@ func (c *Chart) newBar(e *trace.Event, text string) *bar {
 	b.Label = fmt.Sprintf("%s holds token %d", b.Client, e.Token)
 	if b.Wait {
 		b.Label = b.Client + " waits"
+		if e.SetSize > 0 {
+			b.Label += fmt.Sprintf(" for one of its %d locks", e.SetSize)
+		}
 	}
 	if e.Expires.Valid {
 		b.To = e.Expires.Seconds()

@@ -12,7 +12,7 @@ import (
 
 func TestLossIgnoresWhatDidNotFollowIt(t *testing.T) {
 	var loss *Loss
-	h := newHistoryTracer(time.UTC, func(e *Event) {
+	h := newHistoryTracer(time.UTC, "", func(e *Event) {
 		if e.Loss != nil {
 			loss = e.Loss
 		}
@@ -39,7 +39,7 @@ func TestLossIgnoresWhatDidNotFollowIt(t *testing.T) {
 
 func TestDeadlockThatTheUserMayNotSeeIsStillAProblem(t *testing.T) {
 	var summary Summary
-	h := newHistoryTracer(time.UTC, summary.Add)
+	h := newHistoryTracer(time.UTC, "", summary.Add)
 	for _, lock := range []string{"L", "M"} {
 		h.add(&pb.Event{
 			Type:    pb.EventType_EVENT_TYPE_REVOKED,

@@ -16,6 +16,7 @@ import (
 // empty.
 type State struct {
 	claims map[holder]*Claim
+	queues map[string][]*Claim // by lock: the requests, in queue order
 	added  int
 }
 
@@ -44,6 +45,7 @@ type Claim struct {
 func (s *State) Add(e *Event) {
 	if s.claims == nil || e.Kind == Gap {
 		s.claims = make(map[holder]*Claim)
+		s.queues = make(map[string][]*Claim)
 	}
 	key := holder{e.Lock, e.Client}
 	if e.Kind == MinHoldStarted || e.Kind == MinHoldEnded {
@@ -51,17 +53,15 @@ func (s *State) Add(e *Event) {
 	}
 	switch e.Kind {
 	case Queued, Granted, MinHoldStarted:
+		s.remove(key)
 		s.added++
-		s.claims[key] = &Claim{Event: *e, Revoked: e.revoked, order: s.added}
-	case Replaced:
-		// The successor has just been queued, and takes the place of the first that it replaces (N13).
-		successor := s.claims[holder{e.Lock, e.Successor.Client}]
-		if c := s.claims[key]; c != nil && successor != nil {
-			successor.order = min(successor.order, c.order)
+		c := &Claim{Event: *e, Revoked: e.revoked, order: s.added}
+		s.claims[key] = c
+		if e.Kind == Queued {
+			s.enqueue(c)
 		}
-		delete(s.claims, key)
-	case Released, Yielded, Expired, Withdrawn, Skipped, MinHoldEnded:
-		delete(s.claims, key)
+	case Released, Expired, Withdrawn, Moved, Replaced, Skipped, MinHoldEnded:
+		s.remove(key)
 	case Renewed, Revoked:
 		if c := s.claims[key]; c != nil {
 			c.Expires = e.Expires
@@ -72,9 +72,42 @@ func (s *State) Add(e *Event) {
 	}
 }
 
+// enqueue puts a request at its position. A replacement (N13) and a set (N15) can join a queue in
+// the middle.
+func (s *State) enqueue(c *Claim) {
+	queue := s.queues[c.Lock]
+	i := len(queue)
+	if c.position > 0 {
+		i = min(i, c.position-1)
+	}
+	s.queues[c.Lock] = slices.Insert(queue, i, c)
+}
+
+func (s *State) remove(key holder) {
+	c := s.claims[key]
+	delete(s.claims, key)
+	if c == nil || c.Kind != Queued {
+		return
+	}
+	queue := s.queues[c.Lock]
+	switch i := slices.Index(queue, c); {
+	case len(queue) == 1:
+		delete(s.queues, c.Lock)
+	case i == 0: // the usual case must not copy a long queue
+		s.queues[c.Lock] = queue[1:]
+	default:
+		s.queues[c.Lock] = slices.Delete(queue, i, i+1)
+	}
+}
+
 // Locks returns the locks in use that involve the given lock and client, as for [Event.Involves],
 // in name order. The time only labels the result.
 func (s *State) Locks(at Time, lock, client string) []*LockState {
+	for _, queue := range s.queues {
+		for i, c := range queue {
+			c.order = s.added + 1 + i
+		}
+	}
 	claims := slices.SortedFunc(maps.Values(s.claims), func(a, b *Claim) int {
 		return cmp.Or(strings.Compare(a.Lock, b.Lock), cmp.Compare(a.order, b.order))
 	})
@@ -107,7 +140,8 @@ func (s *State) Locks(at Time, lock, client string) []*LockState {
 	return locks
 }
 
-// markCircular sets Circular in the claims, which must be sorted by lock and then by arrival.
+// markCircular sets Circular in the claims, which must be sorted by lock, with the requests last
+// and in queue order.
 func markCircular(claims []*Claim) {
 	if !slices.ContainsFunc(claims, func(c *Claim) bool { return c.Kind == Queued && c.options.Limit > 1 }) {
 		return
@@ -167,6 +201,9 @@ func (l *LockState) String() string {
 	for i, c := range l.Waiters {
 		waiter := describeClient(c.session)
 		since := reference.format(c.At) + c.inheritance()
+		if c.SetSize > 0 {
+			since = fmt.Sprintf("%s for its %d locks", reference.format(c.WaitStart), c.SetSize)
+		}
 		lines = append(lines, fmt.Sprintf("  %d. %s%s has waited since %s", i+1, waiter, c.describeOptions(), since))
 	}
 	return strings.Join(lines, "\n")

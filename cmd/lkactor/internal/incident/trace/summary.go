@@ -12,6 +12,8 @@ import (
 type Summary struct {
 	// Partial is set if the events are only the problems and what explains them.
 	Partial bool
+	// HiddenMoves is the number of moves that the caller has left out.
+	HiddenMoves int
 
 	Events int
 	First  Time
@@ -21,7 +23,7 @@ type Summary struct {
 	clients  map[string]bool
 	counts   map[Kind]int
 	problems []*Event // the first of each kind
-	deadlock Position // of the acquire that closed the latest deadlock
+	deadlock *Event   // the first of the latest deadlock
 }
 
 // Add counts e.
@@ -52,14 +54,20 @@ func (s *Summary) Add(e *Event) {
 	}
 	if kind == Deadlock {
 		// Each victim has its own event, but all victims of one acquire count as one deadlock.
-		if e.Position == s.deadlock {
+		if s.deadlock != nil && isSameDeadlock(s.deadlock, e) {
 			return
 		}
-		s.deadlock = e.Position
+		s.deadlock = e
 	}
 	if e.Operation > 0 || kind == Gap { // a snapshot repeats earlier grants
 		s.counts[kind]++
 	}
+}
+
+// isSameDeadlock reports whether two victims are those of one deadlock. One command can give turns
+// to several sets, each of which can close a deadlock (N15).
+func isSameDeadlock(a, b *Event) bool {
+	return a.Position == b.Position && (a.closedBy == b.closedBy || a.hiddenDeadlock || b.hiddenDeadlock)
 }
 
 // HasProblems reports whether any event was a problem.
@@ -90,8 +98,8 @@ func (s *Summary) String() string {
 			totals = append(totals, english.Plural(n, string(kind)+" request", ""))
 		}
 	}
-	if n := s.counts[Yielded]; n > 0 {
-		totals = append(totals, english.Plural(n, "grant", "")+" yielded unused")
+	if s.HiddenMoves > 0 {
+		totals = append(totals, english.Plural(s.HiddenMoves, "move", "")+" between queues (see --moves)")
 	}
 	lines := []string{s.Scope(), strings.Join(totals, ", ")}
 	if s.Partial {

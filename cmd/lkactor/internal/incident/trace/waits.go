@@ -16,13 +16,15 @@ import (
 const maxRankedLocks = 10
 
 // Waits adds up the time that requests have spent in each lock's queue. A wait counts however it
-// ends, and also if it has not ended. The zero value is ready to use.
+// ends, and also if it has not ended. A set counts at each lock for the time in that queue, and as
+// one wait however often it returns (N15). The zero value is ready to use.
 type Waits struct {
 	// From is the start of the period of interest, or unset. Earlier waiting does not count.
 	From Time
 
 	queued map[holder]Time
 	locks  map[string]*lockWaits
+	sets   map[string]map[string]float64 // by client and lock: the seconds that a set has waited so far
 }
 
 // lockWaits has the totals of one lock, in seconds.
@@ -37,13 +39,26 @@ func (w *Waits) Add(e *Event) {
 	if w.queued == nil {
 		w.queued = make(map[holder]Time)
 		w.locks = make(map[string]*lockWaits)
+		w.sets = make(map[string]map[string]float64)
 	}
 	key := holder{e.Lock, e.Client}
 	switch e.Kind {
 	case Queued:
 		w.queued[key] = e.At
+		if !e.requeued {
+			delete(w.sets, e.Client)
+		}
+	case Moved:
+		if w.sets[e.Client] == nil {
+			w.sets[e.Client] = make(map[string]float64)
+		}
+		w.sets[e.Client][e.Lock] = w.end(key, e.At)
 	case Granted, Withdrawn, Replaced, Skipped:
 		w.end(key, e.At)
+		delete(w.sets[e.Client], e.Lock)
+		if !e.Partial {
+			delete(w.sets, e.Client)
+		}
 	case Gap:
 		w.endAll(e.At)
 		// The snapshot after the gap repeats the requests that are still queued.
@@ -59,10 +74,12 @@ func (w *Waits) endAll(at Time) {
 	}
 }
 
-func (w *Waits) end(key holder, at Time) {
+// end ends a stay in a queue, and returns how long the request has waited there in all.
+func (w *Waits) end(key holder, at Time) (seconds float64) {
+	earlier := w.sets[key.client][key.lock]
 	start, ok := w.queued[key]
 	if !ok {
-		return
+		return earlier
 	}
 	delete(w.queued, key)
 	waited := at.Seconds() - start.Seconds()
@@ -70,16 +87,19 @@ func (w *Waits) end(key holder, at Time) {
 		waited = min(waited, at.Seconds()-w.From.Seconds())
 	}
 	if waited <= 0 {
-		return
+		return earlier
 	}
 	l := w.locks[key.lock]
 	if l == nil {
 		l = &lockWaits{name: key.lock}
 		w.locks[key.lock] = l
 	}
-	l.count++
+	if earlier == 0 {
+		l.count++
+	}
 	l.total += waited
-	l.longest = max(l.longest, waited)
+	l.longest = max(l.longest, earlier+waited)
+	return earlier + waited
 }
 
 // Ranking ends the remaining waits at the given time, and lists the locks with the most waiting. It
