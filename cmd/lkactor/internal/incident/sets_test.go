@@ -27,8 +27,8 @@ func claims(locks ...string) (all []*pb.Claim) {
 	return all
 }
 
-// recordMoves records a set that waits from 03:00:02 to 03:00:09: at A, at B from :05, and at A again
-// from :07. If endFile is set, a new file begins while it waits at B.
+// recordMoves records a set that waits from 03:00:02 to 03:00:09: at A, at B from :05, and at A
+// again from :07. If endFile is set, a new file begins while it waits at B.
 func recordMoves(t *testing.T, endFile bool) *recorder {
 	r := newRecorder(t)
 	r.request("a1", 1, claims("A")...)
