@@ -1,6 +1,6 @@
 import { call, ignore, isAdmin } from "../api.js";
 import { h } from "../dom.js";
-import { duration, enumText, number, seconds, timeBefore } from "../format.js";
+import { count, duration, enumText, number, seconds, timeBefore } from "../format.js";
 import { href } from "../route.js";
 import { rootCallout } from "../ui/chain.js";
 import { badge, card, columns, heading, icon, none, note, omitted, table, tiles } from "../ui/components.js";
@@ -9,10 +9,11 @@ import { fullName, host, metadata, pastSessionLink, sessionLink, sessionOnHost }
 import { allProblems, problemList } from "../ui/problems.js";
 import { clearMinHoldButton, revokeLeaseButton } from "../ui/revoke.js";
 import { hasVersion, skipsCard, wasSkipped, workColumns } from "../ui/skips.js";
-import { endedBadly, timeline, timelineLegend, wasYielded } from "../ui/timeline.js";
+import { endedBadly, timeline, timelineLegend } from "../ui/timeline.js";
 
 const problemsPerKind = 5;
 
+const isSet = (waiter) => waiter.setSize > 0;
 const isCircular = (holder) => holder.circular;
 const circularMark = (holder) => isCircular(holder) && [" ", badge("waiting", "circular")];
 
@@ -117,6 +118,7 @@ function queueCard(app, lock) {
       ["Metadata", ({ session }) => metadata(session), "optional"],
       ...workColumns(waiters),
       ["Mode", ({ mode, limit }) => (limit ? `semaphore of ${limit}` : enumText(mode)), "fit"],
+      waiters.some(isSet) && ["Asked for", ({ setSize }) => count(setSize || 1, "lock"), "number"],
       ["Since", ({ waitedFor }) => timeBefore(app, waitedFor), "number"],
       ["Waiting for", ({ waitedFor }) => duration(waitedFor), "number"],
     ]),
@@ -125,7 +127,7 @@ function queueCard(app, lock) {
 }
 
 function historyCard(app, lock, intervals) {
-  const isListed = (interval) => interval.cause !== "CAUSE_UNSPECIFIED" && !wasSkipped(interval) && !wasYielded(interval);
+  const isListed = (interval) => interval.cause !== "CAUSE_UNSPECIFIED" && !wasSkipped(interval);
   const ended = intervals.filter(isListed).reverse();
   if (!ended.length) return card("History", null, note("No lease has ended recently."));
   const outcome = (interval) => {

@@ -4,8 +4,8 @@ import { count, duration, enumText, number } from "../format.js";
 import { href } from "../route.js";
 import { chainGraph, rootCallout } from "../ui/chain.js";
 import { badge, card, columns, facts, heading, muted, none, note, table } from "../ui/components.js";
-import { pageSize, pager, revokedMark, sessionState } from "../ui/lists.js";
-import { awaitedLink, fullName, host, lockLink, name, sessionLink } from "../ui/names.js";
+import { awaitedLocks, pageSize, pager, revokedMark, sessionState } from "../ui/lists.js";
+import { fullName, host, lockLink, name, sessionLink } from "../ui/names.js";
 import { allProblems, problemList } from "../ui/problems.js";
 import { revokeLeaseButton, revokeSessionButton } from "../ui/revoke.js";
 import { skipsCard } from "../ui/skips.js";
@@ -70,6 +70,7 @@ export function view(app, data) {
     columns(
       [
         card("Wait chain", null, graph),
+        session.requestedCount > 1 && requestCard(app, session),
         session.leaseCount > 0 && leasesCard(app, session, contended, contendedCount),
         blocked.length > 0 && blockedCard(blocked, blockedTruncated),
       ],
@@ -99,12 +100,12 @@ const sessionFacts = (info) => [
   ["ID", h("code", {}, info.id)],
 ];
 
-const detailsCard = (app, { info, ttl, remaining, leaseCount, waitingFor }) =>
+const detailsCard = (app, { info, ttl, remaining, leaseCount, waitingFor, requestedCount }) =>
   card(
     "Details",
     null,
     facts([
-      waitingFor && ["Waiting for", awaitedLink(app.user, waitingFor)],
+      waitingFor && ["Waiting for", awaitedLocks(app.user, { waitingFor, requestedCount })],
       ["Leases", number(leaseCount)],
       ["Expires in", `${duration(remaining)} of ${duration(ttl)}`],
       ...sessionFacts(info),
@@ -114,6 +115,36 @@ const detailsCard = (app, { info, ttl, remaining, leaseCount, waitingFor }) =>
 function metadataCard({ metadata }) {
   const entries = Object.entries(metadata).map((entry) => entry.map(fullName));
   return entries.length > 0 && card("Metadata", null, facts(entries));
+}
+
+// The states of a requested lock and their tones, in the order in which they are listed.
+const requestedStates = [
+  ["STATE_BUSY", "busy", "waiting"],
+  ["STATE_KEPT", "kept", "held"],
+  ["STATE_FREE", "free", "good"],
+];
+
+// Lists the locks of a set (N15). The leases have the page's cursor, so this card has its own.
+function requestCard(app, { requested, requestedCount }) {
+  const groups = requestedStates
+    .map(([state, text, tone]) => ({ text, tone, locks: requested.filter((lock) => lock.state === state) }))
+    .filter(({ locks }) => locks.length > 0);
+  const rows = groups.flatMap(({ text, tone, locks }) => locks.map((lock) => ({ ...lock, text, tone })));
+  const totals = groups.map(({ text, locks }) => `${number(locks.length)} ${text}`);
+  const hidden = requestedCount - requested.length;
+  if (hidden > 0) totals.push(`${number(hidden)} outside your prefixes`);
+  const start = Number(app.params.requested) || 0;
+  const end = start + pageSize;
+  return card(
+    "Requested locks",
+    `${count(requestedCount, "lock")}: ${totals.join(", ")}`,
+    table(rows.slice(start, end), ({ lock }) => lock, [
+      ["Lock", ({ lock }) => lockLink(lock)],
+      ["Mode", ({ mode, limit }) => (limit ? `semaphore of ${limit}` : enumText(mode)), "fit"],
+      ["State", ({ text, tone }) => badge(tone, text), "fit"],
+    ]),
+    pager("session", app.params, end < rows.length && String(end), "requested"),
+  );
 }
 
 // GetSession returns all leases at once, so this card pages through them itself and its cursor is

@@ -15,17 +15,17 @@ export const pageSize = 50;
 const previousPages = new Map();
 const maxRememberedPages = 200;
 
-/** Returns the links to the pages before and after the current one. */
-export function pager(page, params, nextCursor) {
+/** Returns the links to the pages before and after the current one. The cursor is params[key]. */
+export function pager(page, params, nextCursor, key = "cursor") {
   const current = href(page, params);
-  const next = nextCursor && href(page, { ...params, cursor: nextCursor });
+  const next = nextCursor && href(page, { ...params, [key]: nextCursor });
   if (next) previousPages.set(next, current);
   if (previousPages.size > maxRememberedPages) {
     const [oldest] = previousPages.keys();
     previousPages.delete(oldest);
   }
   const links = [
-    ["First", params.cursor && href(page, { ...params, cursor: "" })],
+    ["First", params[key] && href(page, { ...params, [key]: "" })],
     ["Previous", previousPages.get(current)],
     ["Next", next],
   ].map(([text, target]) => target && h("a", { class: "button", key: text, href: target }, text));
@@ -136,6 +136,12 @@ export function sessionState({ waitingFor, leaseCount }) {
   return leaseCount ? badge("held", "holding") : badge("neutral", "idle");
 }
 
+/** Returns the lock at which a session is queued, and the number of others that it asked for. */
+export const awaitedLocks = (user, { waitingFor, requestedCount }) => [
+  awaitedLink(user, waitingFor),
+  requestedCount > 1 && muted(` +${number(requestedCount - 1)}`),
+];
+
 /** Returns a table of sessions. */
 export function sessionTable(user, sessions) {
   const holds = ({ leases, leaseCount }) => (leaseCount > 1 ? count(leaseCount, "lock") : lockLink(leases[0].lock));
@@ -145,7 +151,7 @@ export function sessionTable(user, sessions) {
     ["Host", ({ info }) => host(info)],
     sessions.some(({ info }) => info.user) && ["User", ({ info }) => name(info.user)],
     ["Holds", (session) => (session.leaseCount ? holds(session) : none())],
-    ["Waiting for", ({ waitingFor }) => (waitingFor ? awaitedLink(user, waitingFor) : none())],
+    ["Waiting for", (session) => (session.waitingFor ? awaitedLocks(user, session) : none())],
     ["Metadata", ({ info }) => metadata(info), "optional"],
     ["Expires in", ({ remaining }) => duration(remaining), "number"],
   ]);

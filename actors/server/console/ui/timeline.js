@@ -28,9 +28,6 @@ const shortToken = (token) => (token.length > 5 ? `…${token.slice(-3)}` : toke
 /** Reports whether an interval ended involuntarily. */
 export const endedBadly = ({ cause, revoked }) => revoked || /EXPIRED|REVOKED|VICTIM/.test(cause);
 
-/** Reports whether an interval is a lease that was only part of its job's wait (N15). */
-export const wasYielded = ({ cause, revoked }) => cause === "CAUSE_YIELDED" && !revoked;
-
 /**
  * Returns a chart of a lock's past and current holders and waiters. Times are in seconds before
  * now.
@@ -38,7 +35,7 @@ export const wasYielded = ({ cause, revoked }) => cause === "CAUSE_YIELDED" && !
 export function timeline(lock, intervals, rejectedWrites) {
   const past = intervals.map((interval) => {
     const end = seconds(interval.endedAgo);
-    const token = interval.token !== "0" && !wasYielded(interval) && interval.token;
+    const token = interval.token !== "0" && interval.token;
     let tone = "waiting";
     if (token) tone = endedBadly(interval) ? "bad" : "held";
     return { ...interval, token, tone, start: end + seconds(interval.duration), end };
@@ -46,7 +43,9 @@ export function timeline(lock, intervals, rejectedWrites) {
   const holding = lock.holders.slice(0, maxCurrent).map(({ session, lease, heldFor }) => {
     return { session, token: lease.token, tone: lease.revoked ? "bad" : "held", start: seconds(heldFor), end: 0 };
   });
-  const waiting = lock.waiters.slice(0, maxCurrent).map(({ session, latest, waitedFor }) => {
+  const waiting = lock.waiters.slice(0, maxCurrent).map(({ session, latest, setSize, waitedFor }) => {
+    // The service does not say how much of a set's wait was spent in this queue (N15).
+    if (setSize) return { session, setSize, waitedFor, tone: "waiting", start: 0, end: 0 };
     return { session, latest, tone: "waiting", start: seconds(waitedFor), end: 0 };
   });
   const bars = [...past, ...holding, ...waiting].sort((a, b) => b.start - a.start);
@@ -62,7 +61,7 @@ export function timeline(lock, intervals, rejectedWrites) {
     const action = token ? `Held token ${token}` : "Waited";
     let title = `${action} for ${duration(start - end)}`;
     if (!token && hasVersion(bar) && start > end) title += ", counting any requests that it replaced";
-    if (wasYielded(bar)) title += " for another lock, and yielded this one unused";
+    if (bar.setSize) title = `Is queued here now, and has waited ${duration(bar.waitedFor)} for ${bar.setSize} locks`;
     const style = { ...at(end), width: percent((start - end) / span) };
     const writes = rejectedWrites.filter((write) => write.token === token && secondsSince(write.time) < span);
     return [
