@@ -61,7 +61,7 @@ func TestTables(t *testing.T) {
 	sh.run("lkactor locks exp --json", 0, `^\{"name":"exports/daily","holders":\[\{.*"waiterCount":0.*\}\n$`)
 	sh.run("lkactor sessions", 0, `^SESSION +HOST +USER +LEASES +WAITING FOR +EXPIRES IN +ID +METADATA\n`+
 		`"a\S+ +- +- +0 +gpus .*\netl +w1 +- +2 +- .*\n$`)
-	sh.run("lkactor sessions e --json", 0, `^\{"info":\{.*"name":"etl".*"leaseCount":2,"waitingFor":""\}\n$`)
+	sh.run("lkactor sessions e --json", 0, `^\{"info":\{.*"name":"etl".*"leaseCount":2,"waitingFor":"",.*\}\n$`)
 	sh.run("lkactor locks --contains dai --host w1", 0, `^LOCK.*\nexports/daily.*\n$`)
 	sh.run("lkactor locks --host w2; lkactor sessions --state idle", 0, "^No locks found.\nNo sessions found.\n$")
 	for _, filter := range []string{"--contains tl", "--host w1", "--state holding"} {
@@ -119,7 +119,6 @@ func TestCycleThroughASemaphore(t *testing.T) {
 	t.Parallel()
 	sh := newShell(t)
 	_, address := sh.serve("")
-	sh.await("lkactor cluster status --json", `"version": ?[^1]`)
 	c := dial(t, client.Config{Endpoints: []string{address}})
 	writer := openSession(t, c, "writer", "h", "table")
 	loader := openSession(t, c, "loader", "h")

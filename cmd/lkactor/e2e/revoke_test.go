@@ -19,8 +19,10 @@ to stop it: lkactor revoke --token 1 b
 
 mail@\S+ has waited \S+ for a, position 1
   a is held by report@.*
-    report@\S+ has waited \S+ for b, position 1
+    report@\S+ has waited \S+ for .*b, position 1
       b is held by loader@.*
+
+to stop the waiting job mail@\S+: lkactor revoke --session \S+
 $`)
 	sh.run("lkactor why "+id, 0, `^loader@\S+ is not waiting.*\n  b is held by loader@.*\n  report@`)
 	sh.run("lkactor why --lock a", 0, `^blocked by loader@.*\n.*\n\na is held by report@`)

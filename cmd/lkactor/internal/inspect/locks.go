@@ -22,7 +22,8 @@ func NewLocks() *cobra.Command {
 		Long: `List the locks that are in use and start with PREFIX. Each holder, waiter and
 minimum hold has a row. Waiters are in queue order. FOR is the time held or
 waited. PURPOSE appears if a session has a --reason or is from 'acquire'.
-VERSION and VALUE appear if a job has --latest or --once.
+VERSION and VALUE appear if a job has --latest or --once. SET appears if a
+waiter has asked for several locks. FOR then includes its time in other queues.
 To stop a holder, pass its TOKEN to 'lkactor revoke --token'.`,
 		Example: `  lkactor locks exports/
   lkactor locks --contended --json | jq -r .name`,
@@ -43,11 +44,12 @@ To stop a holder, pass its TOKEN to 'lkactor revoke --token'.`,
 		})
 		return cli.Table[*pb.Lock]{
 			Header: []string{
-				"LOCK", "STATE", "MODE", "SESSION", "HOST", "TOKEN", "FOR", "EXPIRES IN", "VERSION", "VALUE", "PURPOSE",
+				"LOCK", "STATE", "MODE", "SESSION", "HOST", "TOKEN", "FOR", "EXPIRES IN",
+				"VERSION", "VALUE", "SET", "PURPOSE",
 			},
 			Rows:     lockRows,
 			Empty:    "No locks found.",
-			Optional: []string{"VERSION", "VALUE", "PURPOSE"},
+			Optional: []string{"VERSION", "VALUE", "SET", "PURPOSE"},
 		}.Print(out, locks)
 	})
 }
@@ -113,9 +115,13 @@ func lockRows(lock *pb.Lock) (rows [][]string) {
 		if c.GetLatest() != 0 {
 			version = fmt.Sprint(c.GetLatest())
 		}
+		set := ""
+		if w, ok := c.(*pb.Waiter); ok && w.SetSize > 0 {
+			set = fmt.Sprintf("%d locks", w.SetSize)
+		}
 		rows = append(rows, []string{
 			escape.Terminal(lock.Name), state, mode, cli.Cell(s.GetName()), cli.HostCell(s), token, since, expires,
-			version, cli.Cell(c.GetOnce()), escape.Message(s.Purpose()),
+			version, cli.Cell(c.GetOnce()), set, escape.Message(s.Purpose()),
 		})
 	}
 	if h := lock.MinHold; h != nil {

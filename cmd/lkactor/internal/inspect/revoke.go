@@ -148,6 +148,8 @@ func revokeLease(ctx context.Context, c *client.Client, out *cli.Reporter, b *bl
 		text = fmt.Sprintf("Cleared the minimum hold on %s.", name)
 	case force:
 		text += forceWarning
+	case revoked == nil:
+		text += "The lease has ended. If its job was still waiting for other locks, that request is canceled."
 	default:
 		text += fmt.Sprintf("The lease ends within %v.", cli.Rounded(revoked.GetRemaining()))
 		if b.session().Metadata[cli.LockCountKey] != "" {
@@ -214,6 +216,9 @@ func revokeSession(ctx context.Context, c *client.Client, out *cli.Reporter, idO
 	text := fmt.Sprintf("Revoked session %s.", cli.HolderLabel(info))
 	if sessions[0].LeaseCount == 0 && sessions[0].WaitingFor == "" {
 		text += " It was not holding or waiting for a lock, so its job may still start."
+	}
+	if n := sessions[0].RequestedCount; n > 1 && len(leases) == 0 {
+		text += fmt.Sprintf(" Its request for %d locks is canceled, and it holds none.", n)
 	}
 	if force {
 		text = fmt.Sprintf("Ended session %s. %s", cli.HolderLabel(info), forceWarning)

@@ -21,7 +21,8 @@ func NewSessions() *cobra.Command {
 		Use:   "sessions [PREFIX]",
 		Short: "List the open sessions",
 		Long: `List the open sessions whose names start with PREFIX. A user without a role on
-all locks sees only their own sessions.`,
+all locks sees only their own sessions. If a job has asked for several locks,
+WAITING FOR has the one at which it is queued and counts the others, as in +2.`,
 		Example: `  lkactor sessions etl-
   lkactor sessions --json | jq -r 'select(.waitingFor != "") | .info.name'`,
 		Args: cobra.MaximumNArgs(1),
@@ -53,7 +54,7 @@ all locks sees only their own sessions.`,
 					cli.HostCell(s.Info),
 					cli.Cell(s.Info.User),
 					fmt.Sprint(s.LeaseCount),
-					cli.Cell(s.WaitingFor),
+					waitingForCell(s),
 					cli.Rounded(s.Remaining),
 					cli.Cell(s.Info.Id),
 					cli.MetadataPairs(s.Info),
@@ -62,6 +63,13 @@ all locks sees only their own sessions.`,
 			Empty: "No sessions found.",
 		}.Print(out, sessions)
 	})
+}
+
+func waitingForCell(s *pb.Session) string {
+	if s.RequestedCount > 1 {
+		return fmt.Sprintf("%s +%d", cli.Cell(s.WaitingFor), s.RequestedCount-1)
+	}
+	return cli.Cell(s.WaitingFor)
 }
 
 // sessionState returns the value of --state that selects s.

@@ -20,7 +20,10 @@ func NewWatch() *cobra.Command {
 		Short: "Print events as they happen",
 		Long: `Print the events of the locks that start with PREFIX until Ctrl-C: grants,
 releases, expiries, deadlocks, rejected writes and so on. No event is skipped or
-repeated, even if the leader changes. During an outage, watch keeps retrying.`,
+repeated, even if the leader changes. During an outage, watch keeps retrying.
+
+A job with several locks may move between their queues while it waits. Those
+events are printed only with --moves or --json.`,
 		Example: `  lkactor watch exports/
   lkactor watch --json | jq 'select(.type == "EVENT_TYPE_DEADLOCK")'`,
 		Args: cobra.MaximumNArgs(1),
@@ -28,6 +31,7 @@ repeated, even if the leader changes. During an outage, watch keeps retrying.`,
 	conn.AddFlags(cmd.Flags())
 	session := cmd.Flags().String("session", "", "print only the events of the session with this `ID`")
 	after := cmd.Flags().Uint64("after", 0, "resume after this `REVISION` (default: the latest)")
+	moves := cmd.Flags().Bool("moves", false, "also print how jobs move between queues")
 	out := cli.NewReporter(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		ctx := cmd.Context()
@@ -45,6 +49,7 @@ repeated, even if the leader changes. During an outage, watch keeps retrying.`,
 		cli.PrintLine(cmd.ErrOrStderr(), fmt.Sprintf("Watching for events after revision %d.", *after))
 
 		req := &pb.WatchRequest{AfterRevision: after, Prefix: prefixArgument(args), SessionId: *session}
+		var detector moveDetector
 		for e, err := range c.Watch(ctx, req) {
 			rejection, _ := errors.AsType[*pb.Error](err)
 			if rejection.GetReason() == pb.Reason_REASON_REVISION_OUT_OF_RANGE {
@@ -52,6 +57,9 @@ repeated, even if the leader changes. During an outage, watch keeps retrying.`,
 			}
 			if err != nil {
 				return cli.ServiceError(err)
+			}
+			if detector.isMove(e) && !*moves && !out.JSON {
+				continue
 			}
 			neverWaited := e.Type == pb.EventType_EVENT_TYPE_QUEUED && e.Cause != pb.Cause_CAUSE_UNSPECIFIED
 			if neverWaited && !out.JSON {
@@ -64,6 +72,23 @@ repeated, even if the leader changes. During an outage, watch keeps retrying.`,
 		return nil
 	}
 	return cmd
+}
+
+// A moveDetector recognizes the two events of a move in a stream (N15).
+type moveDetector struct {
+	left *pb.Event // the withdrawal of the latest move
+}
+
+func (d *moveDetector) isMove(e *pb.Event) bool {
+	if e.Cause == pb.Cause_CAUSE_MOVED {
+		d.left = e
+		return true
+	}
+	if e.Type != pb.EventType_EVENT_TYPE_QUEUED || d.left == nil {
+		return false
+	}
+	// The set may have moved to a lock that is not watched, and this may be a later request.
+	return e.Session.GetId() == d.left.Session.GetId() && e.Time.AsTime().Equal(d.left.Time.AsTime())
 }
 
 // formatEvent returns the local time and the type of an event, followed by KEY=VALUE pairs.
@@ -80,6 +105,8 @@ func formatEvent(e *pb.Event) string {
 	add(e.Mode == pb.Mode_MODE_SHARED, "mode", cli.EnumName(e.Mode))
 	add(e.Slot != nil, "slot", e.GetSlot())
 	add(e.Token != 0, "token", e.Token)
+	add(e.SetSize != 0, "locks", e.SetSize)
+	add(e.Partial, "partial", true)
 	add(e.Latest != 0, "version", e.Latest)
 	add(e.Once != "", "value", escape.Terminal(e.Once))
 	add(e.Key != "", "key", escape.Terminal(e.Key))
@@ -89,8 +116,6 @@ func formatEvent(e *pb.Event) string {
 	switch s := e.Successor; {
 	case e.Cause == pb.Cause_CAUSE_DONE:
 		fmt.Fprintf(&text, " (skipped, already done for %s)", escape.Terminal(e.Once))
-	case e.Cause == pb.Cause_CAUSE_YIELDED:
-		text.WriteString(" (unused, its job is waiting for another lock)")
 	case s.GetSession() != nil:
 		fmt.Fprintf(&text, " (replaced by version %d of %s)", s.Latest, cli.SessionLabel(s.Session))
 	case s != nil:

@@ -4,12 +4,29 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/leasekeeper/lkactor/sequencer/machine/machinetest"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-func TestWatchExplainsAYield(t *testing.T) {
-	got := formatEvent(&pb.Event{Type: pb.EventType_EVENT_TYPE_LEASE_ENDED, Cause: pb.Cause_CAUSE_YIELDED})
-	if want := "cause=yielded (unused, its job is waiting for another lock)"; !strings.HasSuffix(got, want) {
-		t.Errorf("got %q, want it to end with %q", got, want)
+func TestWatchRecognizesMoves(t *testing.T) {
+	f := machinetest.NewFleet(t)
+	f.Acquire("a", "A")
+	f.Request(&pb.AcquireRequest{SessionId: "job", Locks: []*pb.Claim{{Lock: "A"}, {Lock: "B"}}})
+	f.Acquire("next", "A")
+	f.Acquire("b", "B")
+
+	var detector moveDetector
+	var shown []*pb.Event
+	for _, id := range []string{"a", "next", "b"} {
+		req := &pb.Request{Op: &pb.Request_CloseSession{CloseSession: &pb.CloseSessionRequest{SessionId: id}}}
+		_, events := machinetest.Apply(f.Machine, &pb.Command{Kind: &pb.Command_Request{Request: req}})
+		for _, e := range events {
+			if !detector.isMove(e) && e.Session.Id == "job" {
+				shown = append(shown, e)
+			}
+		}
 	}
+	withoutTime := func(e *pb.Event) string { return strings.Join(strings.Fields(formatEvent(e))[1:], " ") }
+	machinetest.WantLines(t, shown, withoutTime,
+		"granted lock=A session=job token=3 locks=2 partial=true", "granted lock=B session=job token=2 locks=2")
 }

@@ -36,8 +36,9 @@ func NewWhy() *cobra.Command {
 for, and so on. The argument is a session ID, a session name (--name of
 'lkactor run') or a lock name. The output ends with the other sessions that it
 blocks, directly or through other sessions. Below the root blocker is the
-command that revokes exactly its lease. Long output is shortened to about 60
-lines, unless you add --all or --json.
+command that revokes exactly its lease. For a waiting job, it also lists the
+locks that the job asked for, the busy ones first, and the command that stops
+it. Long output is shortened to about 70 lines, unless you add --all or --json.
 
 Without an argument, list up to 10 root blockers: the sessions that others wait
 for and that are not waiting themselves. The one with the LONGEST WAIT behind it
@@ -70,7 +71,12 @@ the job's usual duration, the job probably hangs.`,
 		if tree.blocker != nil {
 			text = fmt.Sprintf("blocked by %s\n%s\n\n%s", tree.blocker, tree.blocker.remedy(), text)
 		}
-		fields := cli.Fields{"blocker": tree.blocker, "locks": tree.locks, "refusingLeases": tree.refusing}
+		fields := cli.Fields{
+			"blocker":         tree.blocker,
+			"locks":           tree.locks,
+			"refusingLeases":  tree.refusing,
+			"waitingSessions": tree.requests,
+		}
 		return out.Print(fields, "%s", text)
 	})
 }
@@ -105,6 +111,8 @@ type waitTree struct {
 	expanded map[string]bool        // locks whose holders are in the text
 	listed   map[string]bool        // IDs of the sessions whose waits are in the text
 	sessions []string               // IDs of the sessions that the user asked about; those in the text come first
+	waiting  []string               // IDs of those that are waiting
+	requests []cli.APIJSON          // the waiting sessions whose requests are in the text
 	lock     *pb.Lock               // the lock that the user asked about, or nil
 	blocker  *blocker               // the first root blocker found, or nil
 	refusing []cli.APIJSON          // the refusing leases in the text
@@ -144,6 +152,9 @@ func (t *waitTree) build(ctx context.Context, name string, onlySession, onlyLock
 	}
 
 	t.addOmissions()
+	if err := t.addRequests(ctx); err != nil {
+		return err
+	}
 	if err := t.addRefusals(ctx); err != nil {
 		return err
 	}
@@ -209,6 +220,9 @@ func (t *waitTree) addSessions(ctx context.Context, idOrName string) error {
 	}
 	for _, s := range sessions {
 		t.sessions = append(t.sessions, s.Info.Id)
+		if s.WaitingFor != "" {
+			t.waiting = append(t.waiting, s.Info.Id)
+		}
 		if t.isFull() {
 			t.omittedSessions++
 			if t.blocker != nil || s.WaitingFor == "" {
@@ -297,8 +311,15 @@ func (t *waitTree) addWaiter(lock *pb.Lock, w *pb.Waiter, depth int) {
 	if !t.isFull() {
 		t.listed[w.Session.Id] = true
 	}
-	t.line(depth, "%s has waited %v for %s, position %d",
-		cli.SessionLabel(w.Session), cli.Rounded(w.WaitedFor), escape.Terminal(lock.Name), w.Position)
+	t.line(depth, "%s, position %d", describeWait(lock, w), w.Position)
+}
+
+func describeWait(lock *pb.Lock, w *pb.Waiter) string {
+	awaited := escape.Terminal(lock.Name)
+	if w.SetSize > 0 {
+		awaited = fmt.Sprintf("%d locks, now for %s", w.SetSize, awaited)
+	}
+	return fmt.Sprintf("%s has waited %v for %s", cli.SessionLabel(w.Session), cli.Rounded(w.WaitedFor), awaited)
 }
 
 // addBlocked adds the sessions that wait behind the lock and the sessions of the given name,
@@ -348,7 +369,7 @@ func (t *waitTree) describeBlocked(locks []*pb.Lock) (lines []string, omitted in
 		name := escape.Terminal(lock.Name)
 		for _, w := range lock.Waiters {
 			if !t.listed[w.Session.Id] {
-				add(1, "%s has waited %v for %s%s", cli.SessionLabel(w.Session), cli.Rounded(w.WaitedFor), name, heldBy(lock))
+				add(1, "%s%s", describeWait(lock, w), heldBy(lock))
 			}
 		}
 		if n := int(lock.WaiterCount) - len(lock.Waiters); n > 0 {

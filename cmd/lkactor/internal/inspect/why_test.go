@@ -68,8 +68,8 @@ func TestWhyShortensAConvoy(t *testing.T) {
 				t.Fatal(err)
 			}
 			text := short.text.String()
-			if strings.Count(text, "\n") > 60 || !strings.Contains(text, omission+" not shown; add --all") {
-				t.Errorf("want at most 60 lines that mention %q, got\n%s", omission, text)
+			if strings.Count(text, "\n") > 70 || !strings.Contains(text, omission+" not shown; add --all") {
+				t.Errorf("want at most 70 lines that mention %q, got\n%s", omission, text)
 			}
 			if short.blocker == nil || short.blocker.session().Name != "slow" {
 				t.Errorf("the root blocker is %v, want slow", short.blocker)

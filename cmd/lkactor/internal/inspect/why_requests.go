@@ -1,0 +1,92 @@
+package inspect
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/dustin/go-humanize/english"
+
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// maxRequestedLines limits the locks that are listed for a request without --all.
+const maxRequestedLines = 10
+
+// requestedStates are the states of a requested lock, in the order in which they are listed.
+var requestedStates = []struct {
+	state pb.RequestedLock_State
+	name  string
+}{
+	{pb.RequestedLock_STATE_BUSY, "busy"},
+	{pb.RequestedLock_STATE_KEPT, "kept"},
+	{pb.RequestedLock_STATE_FREE, "free"},
+}
+
+// addRequests adds what the waiting sessions have asked for, and how to stop them. Without --all, it
+// does that only for the first.
+func (t *waitTree) addRequests(ctx context.Context) error {
+	for i, id := range t.waiting {
+		s, err := t.client.GetSession(ctx, id) // a list of sessions lacks their requests
+		if err != nil && !isGone(err) {
+			return err
+		}
+		if s.GetWaitingFor() == "" {
+			continue
+		}
+		t.requests = append(t.requests, cli.APIJSON{Message: s})
+		t.print(0, "")
+		if s.RequestedCount > 1 {
+			t.addRequestedLocks(s)
+		}
+		t.print(0, "to stop the waiting job %s: lkactor revoke --session %s",
+			cli.SessionLabel(s.Info), shellWord(id, "SESSION"))
+
+		if rest := len(t.waiting) - i - 1; !t.all && rest > 0 {
+			t.addOmission(0, english.Plural(rest, "more request", ""))
+			break
+		}
+	}
+	return nil
+}
+
+// addRequestedLocks lists the locks of a set (N15).
+func (t *waitTree) addRequestedLocks(s *pb.Session) {
+	var totals, lines []string
+	for _, group := range requestedStates {
+		before := len(lines)
+		for _, l := range s.Requested {
+			if l.State == group.state {
+				lines = append(lines, group.name+"  "+describeRequested(l))
+			}
+		}
+		if n := len(lines) - before; n > 0 {
+			totals = append(totals, fmt.Sprintf("%d %s", n, group.name))
+		}
+	}
+	if n := int(s.RequestedCount) - len(s.Requested); n > 0 {
+		totals = append(totals, fmt.Sprintf("%d outside your prefixes", n))
+	}
+
+	t.print(0, "%s asked for %d locks: %s", cli.SessionLabel(s.Info), s.RequestedCount, strings.Join(totals, ", "))
+	for i, line := range lines {
+		if i == maxRequestedLines && !t.all {
+			t.addOmission(1, english.Plural(len(lines)-i, "more lock", ""))
+			break
+		}
+		t.print(1, "%s", line)
+	}
+}
+
+func describeRequested(l *pb.RequestedLock) string {
+	name := escape.Terminal(l.Lock)
+	switch {
+	case l.Limit > 0:
+		return fmt.Sprintf("%s (limit %d)", name, l.Limit)
+	case l.Mode == pb.Mode_MODE_SHARED:
+		return name + " (shared)"
+	}
+	return name
+}
