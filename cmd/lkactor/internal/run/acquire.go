@@ -124,6 +124,7 @@ func (a *acquireFlags) acquireAndDetach(ctx context.Context, stdout, stderr io.W
 	result, err := a.withLocks(ctx, c, min(a.ttl, request.DefaultSessionTTL), stderr, func(held *heldLocks) error {
 		if err := a.handOver(ctx, c, parents, held, stdout); err != nil {
 			held.abandon()
+			removeLeaseFile(held.group.Session().ID())
 			return err
 		}
 		held.group.Session().Detach()
@@ -203,7 +204,11 @@ func (a *acquireFlags) print(ctx context.Context, p parents, held *heldLocks, st
 		for i := range leases {
 			leases[i].Session = id
 		}
-		output.WriteString(p.shellScript(id, leases))
+		script, err := p.shellScript(id, leases)
+		if err != nil {
+			return err
+		}
+		output.WriteString(script)
 	}
 	return writeUntilDone(ctx, stdout, output.Bytes())
 }

@@ -3,7 +3,6 @@
 package run
 
 import (
-	"encoding/json"
 	"fmt"
 	"os"
 	"slices"
@@ -34,18 +33,9 @@ func (h *heldLocks) leases() []Lease {
 	return leases
 }
 
-// leaseVariables returns the variables that describe all the leases of a job. With several leases,
-// only LKACTOR_LEASES is set. A script that was written for one lock then fails, instead of fencing
-// its writes in the scope of another, where a stale job's token would still be the highest.
-func leaseVariables(leases []Lease) []variable {
-	return append(singleLockVariables(leases), listVariable(leases))
-}
-
-func listVariable(leases []Lease) variable {
-	all, _ := json.Marshal(leases) // cannot fail for these types
-	return variable{"LKACTOR_LEASES", string(all)}
-}
-
+// singleLockVariables returns the variables that describe a job's only lease. With several leases,
+// they are unset. A script that was written for one lock then fails, instead of fencing its writes
+// in the scope of another, where a stale job's token would still be the highest.
 func singleLockVariables(leases []Lease) []variable {
 	var token, scope, slot string
 	if len(leases) == 1 {
@@ -68,7 +58,7 @@ func singleLockVariables(leases []Lease) []variable {
 func (p parents) leasesWith(own []Lease) []Lease {
 	leases := slices.Concat(own, p.leases)
 	slices.SortStableFunc(leases, func(a, b Lease) int { return strings.Compare(a.Lock, b.Lock) })
-	return slices.CompactFunc(leases, func(a, b Lease) bool { return a.Lock == b.Lock })
+	return slices.CompactFunc(leases, func(a, b Lease) bool { return a.Lock == b.Lock && a.File == b.File })
 }
 
 // sessionsWith returns the variable that lists the sessions of a job's parents, and its own.
@@ -76,12 +66,19 @@ func (p parents) sessionsWith(own string) variable {
 	return variable{pb.SessionsVariable, strings.Join(append(slices.Clip(p.sessions), own), " ")}
 }
 
-// jobEnvironment returns the environment for the job of lkactor run.
-func jobEnvironment(p parents, held *heldLocks) []string {
-	variables := append(leaseVariables(p.leasesWith(held.leases())), p.sessionsWith(held.group.Session().ID()))
+// jobEnvironment returns the environment for the job of lkactor run. The caller must call
+// removeLeaseFile once the job has ended.
+func jobEnvironment(p parents, held *heldLocks) ([]string, error) {
+	session := held.group.Session().ID()
+	own := held.leases()
+	list, err := p.listWith(session, own)
+	if err != nil {
+		return nil, err
+	}
+	variables := append(singleLockVariables(p.leasesWith(own)), list, p.sessionsWith(session))
 	// The job must not be able to renew or release an enclosing session by accident.
 	variables = append(variables, variable{name: sessionVariable})
-	return environmentWith(variables)
+	return environmentWith(variables), nil
 }
 
 // environmentWith returns the environment of this process, with variables set or unset.
@@ -102,7 +99,11 @@ func environmentWith(variables []variable) []string {
 //
 // A shell that has other sessions than those which acquire saw holds further locks. The commands
 // then add to its lists instead of replacing them, and unset the variables of a single lock.
-func (p parents) shellScript(session string, own []Lease) string {
+func (p parents) shellScript(session string, own []Lease) (string, error) {
+	list, err := p.listWith(session, own)
+	if err != nil {
+		return "", err
+	}
 	leases := p.leasesWith(own)
 	var script strings.Builder
 	var names []string
@@ -114,7 +115,6 @@ func (p parents) shellScript(session string, own []Lease) string {
 	}
 	unset := "unset " + strings.Join(names, " ")
 
-	list := listVariable(leases)
 	sessions := p.sessionsWith(session)
 	seen := os.Getenv(sessions.name)
 	fmt.Fprintf(&script, "case ${%s:-} in\n", sessions.name)
@@ -127,7 +127,7 @@ func (p parents) shellScript(session string, own []Lease) string {
 	fmt.Fprintf(&script, "%s=${%[1]s:+,${%[1]s#?}}\n", list.name)
 	fmt.Fprintf(&script, `export %s=%s"${%[1]s:-]}"`+"\n", list.name, shellQuote(strings.TrimSuffix(list.value, "]")))
 	fmt.Fprintf(&script, `export %s=%s" $%[1]s"`+"\n;;\nesac\n", sessions.name, shellQuote(sessions.value))
-	return script.String()
+	return script.String(), nil
 }
 
 // command returns the shell command that sets or unsets v.

@@ -11,15 +11,22 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// A Lease is an element of LKACTOR_LEASES.
+const leasesVariable = "LKACTOR_LEASES"
+
+// maxNamesInError limits the locks that an error lists.
+const maxNamesInError = 10
+
+// A Lease is an entry of LKACTOR_LEASES.
 type Lease struct {
-	Lock   string      `json:"lock"`
-	Token  lease.Token `json:"token,string"`
+	Lock   string      `json:"lock,omitempty"`
+	Token  lease.Token `json:"token,string,omitempty"`
 	Slot   *int        `json:"slot,omitempty"`
 	Shared bool        `json:"shared,omitempty"`
 	// Session is set for a lease of lkactor acquire, whose variables stay in the shell after a
 	// release.
 	Session string `json:"session,omitempty"`
+	// File replaces all fields but Session in an entry that stands for the list in that file.
+	File string `json:"file,omitempty"`
 }
 
 // Scope returns the fencing scope of the lease (P3, N11).
@@ -30,10 +37,10 @@ func (l Lease) Scope() string {
 	return l.Lock
 }
 
-// inheritedLeases returns the leases that the environment describes, if any. A program that holds a
+// inheritedEntries returns the list that the environment describes, if any. A program that holds a
 // lease through a client library sets only LKACTOR_SCOPE and LKACTOR_TOKEN.
-func inheritedLeases() ([]Lease, error) {
-	list := os.Getenv("LKACTOR_LEASES")
+func inheritedEntries() ([]Lease, error) {
+	list := os.Getenv(leasesVariable)
 	if list == "" {
 		scope := os.Getenv("LKACTOR_SCOPE")
 		token, err := strconv.ParseInt(os.Getenv("LKACTOR_TOKEN"), 10, 64)
@@ -42,28 +49,55 @@ func inheritedLeases() ([]Lease, error) {
 		}
 		return []Lease{{Lock: scope, Token: lease.Token(token)}}, nil
 	}
-	var leases []Lease
-	err := json.Unmarshal([]byte(list), &leases)
-	if err != nil || len(leases) == 0 {
+	var entries []Lease
+	err := json.Unmarshal([]byte(list), &entries)
+	if err != nil || len(entries) == 0 {
 		return nil, cli.Exitf(cli.ExitUsage, "LKACTOR_LEASES is invalid; leave it as 'lkactor run' sets it")
+	}
+	return entries, nil
+}
+
+// expand replaces the files among entries by their leases, and keeps one lease on each lock. A file
+// that cannot be read stays in the list, so that another lease cannot pass for the job's only one.
+func expand(entries []Lease) []Lease {
+	var leases []Lease
+	for _, entry := range entries {
+		if entry.File != "" {
+			if inFile, err := readLeaseFile(entry.File); err == nil {
+				leases = append(leases, inFile...)
+				continue
+			}
+		}
+		leases = append(leases, entry)
 	}
 	// If a shell has sourced two leases on one lock, the first entry is the one that it sourced last.
 	listed := make(map[string]bool)
 	return slices.DeleteFunc(leases, func(l Lease) bool {
-		repeated := listed[l.Lock]
+		repeated := listed[l.Lock] && l.File == ""
 		listed[l.Lock] = true
 		return repeated
-	}), nil
+	})
+}
+
+func readLeaseFile(path string) ([]Lease, error) {
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	var leases []Lease
+	err = json.Unmarshal(data, &leases)
+	return leases, err
 }
 
 // JobLease returns the lease on lock that the environment describes, or its only lease if lock is
 // empty.
 func JobLease(lock string) (Lease, error) {
-	leases, err := inheritedLeases()
+	entries, err := inheritedEntries()
 	if err != nil {
 		return Lease{}, err
 	}
-	if leases == nil {
+	leases := expand(entries)
+	if len(leases) == 0 {
 		return Lease{}, cli.Exitf(cli.ExitUsage, "this command needs a lease: run it inside 'lkactor run --lock "+
 			"NAME', source the output of 'lkactor acquire', or set LKACTOR_SCOPE and LKACTOR_TOKEN")
 	}
@@ -84,19 +118,32 @@ func JobLease(lock string) (Lease, error) {
 }
 
 func findLease(leases []Lease, lock string) (Lease, error) {
-	var names []string
 	for _, l := range leases {
-		names = append(names, l.Lock)
+		matches := l.Lock == lock || lock == "" && len(leases) == 1
+		if matches && l.File == "" {
+			return l, nil
+		}
+	}
+	for _, l := range leases {
+		if l.File != "" {
+			return Lease{}, cli.Exitf(cli.ExitUsage, "cannot read the leases in %s, which LKACTOR_LEASES names\n"+
+				"That file exists until the locks are released, and only for the user and machine that acquired them.", l.File)
+		}
 	}
 	if lock == "" {
-		if len(names) > 1 {
-			return Lease{}, cli.Exitf(cli.ExitUsage, "the job holds several locks %q; choose one with --lock", names)
-		}
-		return leases[0], nil
+		return Lease{}, cli.Exitf(cli.ExitUsage, "the job holds several locks %s; choose one with --lock", lockNames(leases))
 	}
-	i := slices.Index(names, lock)
-	if i < 0 {
-		return Lease{}, cli.Exitf(cli.ExitUsage, "--lock %q is not among the job's locks %q", lock, names)
+	return Lease{}, cli.Exitf(cli.ExitUsage, "--lock %q is not among the job's locks %s", lock, lockNames(leases))
+}
+
+// lockNames returns the names of the first locks, for an error.
+func lockNames(leases []Lease) string {
+	var names []string
+	for _, l := range leases[:min(len(leases), maxNamesInError)] {
+		names = append(names, l.Lock)
 	}
-	return leases[i], nil
+	if more := len(leases) - len(names); more > 0 {
+		return fmt.Sprintf("%q and %d more", names, more)
+	}
+	return fmt.Sprintf("%q", names)
 }

@@ -18,7 +18,8 @@ import (
 // parents describes the enclosing runs, and the earlier acquires of the calling shell.
 type parents struct {
 	sessions []string
-	leases   []Lease
+	entries  []Lease // as LKACTOR_LEASES lists them
+	leases   []Lease // the same, with the contents of its files
 }
 
 func parentSessions() []string { return strings.Fields(os.Getenv(pb.SessionsVariable)) }
@@ -26,14 +27,14 @@ func parentSessions() []string { return strings.Fields(os.Getenv(pb.SessionsVari
 // findParents returns the parents in the environment. It leaves out each acquire whose session has
 // ended, because release cannot unset the variables of its shell.
 func (f *lockFlags) findParents(ctx context.Context, c *client.Client) (parents, error) {
-	leases, err := inheritedLeases()
+	entries, err := inheritedEntries()
 	if err != nil {
 		return parents{}, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, f.conn.Timeout)
 	defer cancel()
 	ended := make(map[string]bool) // by session ID
-	for _, l := range leases {
+	for _, l := range entries {
 		if _, checked := ended[l.Session]; checked || l.Session == "" {
 			continue
 		}
@@ -44,9 +45,11 @@ func (f *lockFlags) findParents(ctx context.Context, c *client.Client) (parents,
 			return parents{}, cli.ServiceError(err)
 		}
 	}
+	entries = slices.DeleteFunc(entries, func(l Lease) bool { return ended[l.Session] })
 	return parents{
 		sessions: slices.DeleteFunc(parentSessions(), func(id string) bool { return ended[id] }),
-		leases:   slices.DeleteFunc(leases, func(l Lease) bool { return ended[l.Session] }),
+		entries:  entries,
+		leases:   expand(entries),
 	}, nil
 }
 

@@ -98,7 +98,9 @@ func TestJobEnvironmentListsItsParents(t *testing.T) {
 		setEnv(t, "TOKEN=7 SESSION=outer SESSION_NOTE=kept")
 		held := h.mustAcquire("--lock b")
 		p := parents{sessions: []string{"outer"}, leases: []Lease{{Lock: "a", Token: 7}, {Lock: "b", Token: 8}}}
-		env := slices.DeleteFunc(jobEnvironment(p, held), func(entry string) bool {
+		env, err := jobEnvironment(p, held)
+		check(t, err)
+		env = slices.DeleteFunc(env, func(entry string) bool {
 			return !regexp.MustCompile(`^LKACTOR_(TOKEN=|SCOPE=|SLOT=|LEASES=|SESSION)`).MatchString(entry)
 		})
 		slices.Sort(env)
@@ -118,6 +120,7 @@ func TestJobLease(t *testing.T) {
 		{env: one + "SCOPE=a#0 TOKEN=7", lock: "a", want: "a#0 7"},
 		{env: two, lock: "b", want: "b 8"},
 		{env: `LEASES=[{"lock":"a","token":"8"},{"lock":"a","token":"7"}]`, want: "a 8"},
+		{env: `LEASES=[{"file":"/missing"},{"lock":"a","token":"7"}]`, problem: "cannot read"},
 		{env: two, problem: "several locks"},
 		{env: one, lock: "b", problem: "not among"},
 		{env: "SCOPE=a TOKEN=7", lock: "b", problem: "not among"},

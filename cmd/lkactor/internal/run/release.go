@@ -5,12 +5,14 @@ package run
 import (
 	"context"
 	"fmt"
+	"os"
 	"os/signal"
 	"syscall"
 
 	"github.com/spf13/cobra"
 
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -29,7 +31,11 @@ That includes a session that an earlier 'lkactor release' has ended.`,
 		// release the locks. A second SIGINT or SIGTERM still terminates the process.
 		cmd.SetContext(context.WithoutCancel(cmd.Context()))
 		signal.Ignore(syscall.SIGHUP)
-		return run(cmd, args)
+		err := run(cmd, args)
+		if err == nil || cli.ExitCode(err) == cli.ExitLost {
+			removeLeaseFile(os.Getenv(sessionVariable))
+		}
+		return err
 	}
 	return cmd
 }

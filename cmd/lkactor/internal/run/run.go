@@ -51,7 +51,7 @@ The command's environment describes its lease:
   LKACTOR_TOKEN   the fencing token
   LKACTOR_SCOPE   the name under which a store should compare tokens
   LKACTOR_SLOT    the slot, from 0 (only for a semaphore)
-  LKACTOR_LEASES  all locks and their tokens, as JSON
+  LKACTOR_LEASES  all locks and their tokens, as JSON; a long list is in a file
 
 With several locks, including those of an enclosing run or acquire, only
 LKACTOR_LEASES is set. 'lkactor select' sets the others for one of the locks.
@@ -156,7 +156,13 @@ func (r *runFlags) runJob(
 	var held *heldLocks
 	outcome, err := r.withLocks(ctx, c, r.ttl, stderr, func(h *heldLocks) (err error) {
 		held = h
-		job := guard.Job{Args: command, Env: jobEnvironment(parents, h), TTL: r.ttl, Deadline: h.guardDeadline}
+		defer removeLeaseFile(h.group.Session().ID())
+		env, err := jobEnvironment(parents, h)
+		if err != nil {
+			h.abandon()
+			return err
+		}
+		job := guard.Job{Args: command, Env: env, TTL: r.ttl, Deadline: h.guardDeadline}
 		result, err = job.Run(ctx, signals)
 		started = err == nil && result.StartError == ""
 		if !started {

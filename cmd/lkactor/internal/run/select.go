@@ -47,7 +47,8 @@ The exit code is that of the command, or 64 if the job does not have the lock.`,
 				return cli.ServiceError(err)
 			}
 			// With the session, a command that was written for one lock would release them all.
-			variables := append(leaseVariables([]Lease{l}), variable{name: sessionVariable})
+			selected := []Lease{l}
+			variables := append(singleLockVariables(selected), listVariable(selected), variable{name: sessionVariable})
 			failure := guard.Exec(args, environmentWith(variables))
 			return cli.Exitf(failure.Code, "start %s: %s", args[0], failure.StartError)
 		},

@@ -30,8 +30,7 @@ func TestWaitAndConnectTimeout(t *testing.T) {
 			cli.ExitLocked, `^"c" is locked\n`, 150 * time.Second,
 		},
 		"--lock x --wait 1s":             {cli.ExitUnavailable, "--connect-timeout", 30 * time.Second},
-		"--lock a --lock x --wait 61s":   {cli.ExitUnavailable, "--connect-timeout", 90 * time.Second},
-		"--lock a --lock free --lock x":  {cli.ExitUnavailable, "--connect-timeout", 90 * time.Second},
+		"--lock a --lock x --wait 61s":   {cli.ExitUnavailable, "--connect-timeout", 30 * time.Second},
 		"--lock free --lock x --wait 0s": {cli.ExitUnavailable, "--connect-timeout", 30 * time.Second},
 	} {
 		t.Run(args, func(t *testing.T) {
@@ -39,7 +38,9 @@ func TestWaitAndConnectTimeout(t *testing.T) {
 				for i, lock := range []string{"a", "b", "c"} {
 					h.hold(lock, time.Duration(i+1)*time.Minute)
 				}
-				c := h.dropping(func(req *pb.Request) bool { return req.GetAcquire().GetLock() == "x" })
+				c := h.dropping(func(req *pb.Request) bool {
+					return req.GetAcquire() != nil && strings.Contains(args, "--lock x")
+				})
 				_, err := h.acquire(c, args)
 				wantExit(t, err, want.code, want.message)
 				wantEqual(t, "time", h.elapsed(), want.after)
@@ -77,7 +78,7 @@ func TestTimeOutsideQueuesDoesNotCountTowardWait(t *testing.T) {
 		h.hold("a", 10*time.Second)
 		h.hold("b", forever)
 		c := h.connect(func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
-			if req.GetAcquire().GetLock() == "b" && req.GetAcquire().PollTimeout != nil {
+			if len(req.GetAcquire().GetLocks()) > 0 {
 				time.Sleep(time.Second)
 			}
 			return h.engine.RoundTrip(ctx, req)

@@ -1,0 +1,66 @@
+//go:build unix
+
+package run
+
+import (
+	"encoding/json"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+)
+
+// maxListBytes is the size above which a job's leases go into a file. Linux starts no program with a
+// variable of 128 KiB, and a shell may join several lists.
+const maxListBytes = 32 << 10
+
+func listVariable(entries []Lease) variable {
+	list, _ := json.Marshal(entries) // cannot fail for these types
+	return variable{leasesVariable, string(list)}
+}
+
+// listWith returns the variable that lists a job's own leases, of which there is at least one, and
+// those of its parents. It may write a file, which the caller must remove with removeLeaseFile.
+func (p parents) listWith(session string, own []Lease) (variable, error) {
+	// A parent's file is not copied, because it may have to outlive this job's, or the reverse.
+	for _, entries := range [][]Lease{p.leasesWith(own), slices.Concat(own, p.entries)} {
+		if list := listVariable(entries); len(list.value) <= maxListBytes {
+			return list, nil
+		}
+	}
+	path, err := writeLeaseFile(session, listVariable(own).value)
+	if err != nil {
+		return variable{}, cli.Exitf(cli.ExitConfig, "cannot write the list of %d leases to a file: %w\n"+
+			"Set TMPDIR to a writable directory.", len(own), err)
+	}
+	file := Lease{File: path, Session: own[0].Session}
+	return listVariable(slices.Concat([]Lease{file}, p.entries)), nil
+}
+
+// leaseFile returns the path of the file for the leases of a session.
+func leaseFile(session string) string {
+	return filepath.Join(os.TempDir(), "lkactor-leases-"+session+".json")
+}
+
+// writeLeaseFile returns an absolute path, because the job may change its directory.
+func writeLeaseFile(session, list string) (path string, err error) {
+	path, err = filepath.Abs(leaseFile(session))
+	if err != nil {
+		return "", err
+	}
+	// O_EXCL refuses a link that another user has put there.
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return "", err
+	}
+	_, err = f.WriteString(list)
+	return path, errors.Join(err, f.Close())
+}
+
+// removeLeaseFile removes the file with the leases of a session, if there is one. A failure leaves
+// only a temporary file behind, so it is not reported.
+func removeLeaseFile(session string) {
+	_ = os.Remove(leaseFile(session))
+}
