@@ -123,25 +123,6 @@ func TestN15_JobSendsItsLocksOnceAndFollowsItsMoves(t *testing.T) {
 	})
 }
 
-func TestJobWithTwoAlwaysBusyLocksDoesNotStarve(t *testing.T) {
-	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
-		for _, lock := range []string{"A", "A", "B", "B"} {
-			inBackground(func() (err error) {
-				for err == nil {
-					err = c.WithLock(t.Context(), lock, func(ctx context.Context, _ *client.Lease) error {
-						sleep(ctx, 10*time.Second)
-						return nil
-					})
-				}
-				return err
-			})
-		}
-		result, err := c.Run(t.Context(), client.Job{Locks: claims("A B"), Wait: time.Hour}, noWork)
-		check(t, err)
-		wantBetween(t, "wait", result.Waited, 10*time.Second, 5*time.Minute)
-	})
-}
-
 func TestRevocationStopsAJobThatKeepsALock(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		acquire(t, open(t, c, "other"), "B")

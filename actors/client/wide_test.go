@@ -1,0 +1,90 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// manyClaims returns n claims whose names have the given size.
+func manyClaims(n, nameBytes int, opts ...client.Option) []client.Claim {
+	claims := make([]client.Claim, n)
+	for i := range claims {
+		claims[i] = client.Lock(fmt.Sprintf("%0*d", nameBytes, i), opts...)
+	}
+	return claims
+}
+
+func TestWideJobNeedsThreeRequests(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
+		check(t, run(t.Context(), spy.client, manyClaims(1500, 70), func(_ context.Context, g *client.Group) error {
+			wantEqual(t, "leases", len(g.Leases()), 1500)
+			wantEqual(t, "token", g.Lease(fmt.Sprintf("%070d", 1499)).Token(), 1)
+			return nil
+		}))
+		for op, want := range map[string]string{"open_session": "[0s]", "acquire": "[0s]", "release": "[]", "close_session": "[0s]"} {
+			spy.wantSent(t, op, want)
+		}
+	})
+}
+
+func TestWideJobThatDoesNotStartLeavesNothing(t *testing.T) {
+	locks := manyClaims(1500, 70, client.MinHold(time.Hour))
+	for _, whileGranted := range []bool{true, false} {
+		inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			slow := intercept(t, engine, func(req *pb.Request, forward func() *pb.Response) *pb.Response {
+				time.Sleep(5 * time.Millisecond)
+				resp := forward()
+				if whileGranted && req.GetAcquire() != nil {
+					cancel()
+				}
+				time.Sleep(5 * time.Millisecond)
+				return resp
+			})
+			result, _ := slow.Run(ctx, client.Job{Locks: locks}, func(_ context.Context, g *client.Group) error {
+				return g.Abandon(canceledContext()) // leaves the releases to Close
+			})
+			check(t, result.CloseErr)
+			wantEqual(t, "started", result.Started, !whileGranted)
+			check(t, run(t.Context(), c, manyClaims(1500, 70, client.NoWait()), noWork))
+		})
+	}
+}
+
+func TestSizeOfASetOverTheNetwork(t *testing.T) {
+	c := dialNewServer(t)
+	ctx := timeout(t, time.Minute)
+	check(t, run(ctx, c, manyClaims(900, 1000), noWork))
+
+	err := run(ctx, c, manyClaims(1100, 1000), noWork)
+	wantError(t, err, client.ErrLimitExceeded)
+	wantMessage(t, err, `^acquire locks: .*1100 locks exceeds the request_bytes limit`)
+}
+
+func TestNestedSetNoticesItsCallerAtAnyLock(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		acquire(t, open(t, c, "other"), "A", client.ExpireAfter(time.Minute))
+		caller := open(t, c, "caller")
+		ctx := acquire(t, caller, "Z").Context()
+		wantEqual(t, "time", elapsed(func() {
+			err := run(ctx, c, claims("A Z"), noWork)
+			wantError(t, err, client.ErrAlreadyHeld)
+			wantMessage(t, err, `^acquire "Z": .*held by "caller"`)
+		}), 0)
+
+		// The job could share S, but after its move it is behind a writer that waits for the caller.
+		acquire(t, caller, "S", client.Shared())
+		startAcquire(t.Context(), open(t, c, "writer"), "S")
+		_, err := c.Run(ctx, client.Job{Locks: claims("A S", client.Shared()), Wait: time.Hour}, noWork)
+		wantMessage(t, err, `^acquire "S": already held`)
+		wantEqual(t, "matches ErrLocked", errors.Is(err, client.ErrLocked), false)
+	})
+}
