@@ -33,7 +33,6 @@ const (
 	CauseSessionClosed                   // N3
 	CauseReplaced                        // N13
 	CauseDone                            // N14
-	CauseYielded                         // N15
 	CauseMoved                           // N15
 )
 
@@ -47,7 +46,6 @@ var causeNames = [...]string{
 	CauseSessionClosed:  "session closed",
 	CauseReplaced:       "replaced",
 	CauseDone:           "done",
-	CauseYielded:        "yielded",
 	CauseMoved:          "moved",
 }
 

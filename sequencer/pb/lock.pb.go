@@ -440,16 +440,9 @@ type AcquireRequest struct {
 	// Return DONE instead of a lease if MarkDone has recorded this value for the lock: 1 to 64 bytes
 	// without control characters. Exclusive mode only (N14).
 	Once string `protobuf:"bytes,12,opt,name=once,proto3" json:"once,omitempty"`
-	// With no_wait: the job will wait for the lock if it is busy, so LOCKED is not a refusal in the
-	// history or the metrics. A retry may change it (N15).
-	WillWait bool `protobuf:"varint,13,opt,name=will_wait,json=willWait,proto3" json:"will_wait,omitempty"`
-	// How long the job has already waited before this request. It counts toward the wait that tools
-	// and metrics report, and never affects a queue. A retry's value is ignored, and more than 30
-	// days count as 30 days (N15).
-	Waited *durationpb.Duration `protobuf:"bytes,14,opt,name=waited,proto3" json:"waited,omitempty"`
 	// Instead of lock and its options: up to 10,000 locks, each named once and in any order. They are
 	// granted together, and every ttl and min_hold counts from then (N15).
-	Locks         []*Claim `protobuf:"bytes,15,rep,name=locks,proto3" json:"locks,omitempty"`
+	Locks         []*Claim `protobuf:"bytes,13,rep,name=locks,proto3" json:"locks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -566,20 +559,6 @@ func (x *AcquireRequest) GetOnce() string {
 		return x.Once
 	}
 	return ""
-}
-
-func (x *AcquireRequest) GetWillWait() bool {
-	if x != nil {
-		return x.WillWait
-	}
-	return false
-}
-
-func (x *AcquireRequest) GetWaited() *durationpb.Duration {
-	if x != nil {
-		return x.Waited
-	}
-	return nil
 }
 
 func (x *AcquireRequest) GetLocks() []*Claim {
@@ -1066,10 +1045,7 @@ type ReleaseRequest struct {
 	SkipMinHold bool `protobuf:"varint,4,opt,name=skip_min_hold,json=skipMinHold,proto3" json:"skip_min_hold,omitempty"`
 	// The client has given up the lease because it could not extend it in time. The event gets
 	// CAUSE_EXPIRED, and nothing else differs (N7).
-	Expired bool `protobuf:"varint,5,opt,name=expired,proto3" json:"expired,omitempty"`
-	// The job has not used the lease, and will acquire the lock again. The event gets CAUSE_YIELDED,
-	// unless expired is set. Set skip_min_hold too (N15).
-	Yielded       bool `protobuf:"varint,6,opt,name=yielded,proto3" json:"yielded,omitempty"`
+	Expired       bool `protobuf:"varint,5,opt,name=expired,proto3" json:"expired,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1139,19 +1115,10 @@ func (x *ReleaseRequest) GetExpired() bool {
 	return false
 }
 
-func (x *ReleaseRequest) GetYielded() bool {
-	if x != nil {
-		return x.Yielded
-	}
-	return false
-}
-
 type ReleaseResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// False if the session did not hold the lease, possibly because of a duplicate of this request.
-	Released bool `protobuf:"varint,1,opt,name=released,proto3" json:"released,omitempty"`
-	// The lease that this request has ended had been revoked (N15).
-	Revoked       bool `protobuf:"varint,2,opt,name=revoked,proto3" json:"revoked,omitempty"`
+	Released      bool `protobuf:"varint,1,opt,name=released,proto3" json:"released,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1189,13 +1156,6 @@ func (*ReleaseResponse) Descriptor() ([]byte, []int) {
 func (x *ReleaseResponse) GetReleased() bool {
 	if x != nil {
 		return x.Released
-	}
-	return false
-}
-
-func (x *ReleaseResponse) GetRevoked() bool {
-	if x != nil {
-		return x.Revoked
 	}
 	return false
 }
@@ -4358,7 +4318,7 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\aexpired\x18\x02 \x01(\bR\aexpired\"Y\n" +
 	"\x14CloseSessionResponse\x12\x16\n" +
 	"\x06closed\x18\x01 \x01(\bR\x06closed\x12)\n" +
-	"\x06leases\x18\x02 \x03(\v2\x11.lkactor.v1.LeaseR\x06leases\"\x8d\x04\n" +
+	"\x06leases\x18\x02 \x03(\v2\x11.lkactor.v1.LeaseR\x06leases\"\xbd\x03\n" +
 	"\x0eAcquireRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x10\n" +
@@ -4373,10 +4333,8 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\fpoll_timeout\x18\n" +
 	" \x01(\v2\x19.google.protobuf.DurationR\vpollTimeout\x12\x16\n" +
 	"\x06latest\x18\v \x01(\x03R\x06latest\x12\x12\n" +
-	"\x04once\x18\f \x01(\tR\x04once\x12\x1b\n" +
-	"\twill_wait\x18\r \x01(\bR\bwillWait\x121\n" +
-	"\x06waited\x18\x0e \x01(\v2\x19.google.protobuf.DurationR\x06waited\x12'\n" +
-	"\x05locks\x18\x0f \x03(\v2\x11.lkactor.v1.ClaimR\x05locks\"\x9c\x02\n" +
+	"\x04once\x18\f \x01(\tR\x04once\x12'\n" +
+	"\x05locks\x18\r \x03(\v2\x11.lkactor.v1.ClaimR\x05locks\"\x9c\x02\n" +
 	"\x05Claim\x12\x12\n" +
 	"\x04lock\x18\x01 \x01(\tR\x04lock\x12$\n" +
 	"\x04mode\x18\x02 \x01(\x0e2\x10.lkactor.v1.ModeR\x04mode\x12+\n" +
@@ -4414,18 +4372,16 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\x05token\x18\x03 \x01(\x03R\x05token\x12+\n" +
 	"\x03ttl\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\"8\n" +
 	"\rRenewResponse\x12'\n" +
-	"\x05lease\x18\x01 \x01(\v2\x11.lkactor.v1.LeaseR\x05lease\"\xb1\x01\n" +
+	"\x05lease\x18\x01 \x01(\v2\x11.lkactor.v1.LeaseR\x05lease\"\x97\x01\n" +
 	"\x0eReleaseRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x12\n" +
 	"\x04lock\x18\x02 \x01(\tR\x04lock\x12\x14\n" +
 	"\x05token\x18\x03 \x01(\x03R\x05token\x12\"\n" +
 	"\rskip_min_hold\x18\x04 \x01(\bR\vskipMinHold\x12\x18\n" +
-	"\aexpired\x18\x05 \x01(\bR\aexpired\x12\x18\n" +
-	"\ayielded\x18\x06 \x01(\bR\ayielded\"G\n" +
+	"\aexpired\x18\x05 \x01(\bR\aexpired\"-\n" +
 	"\x0fReleaseResponse\x12\x1a\n" +
-	"\breleased\x18\x01 \x01(\bR\breleased\x12\x18\n" +
-	"\arevoked\x18\x02 \x01(\bR\arevoked\"O\n" +
+	"\breleased\x18\x01 \x01(\bR\breleased\"O\n" +
 	"\x0fMarkDoneRequest\x12\x12\n" +
 	"\x04lock\x18\x01 \x01(\tR\x04lock\x12\x12\n" +
 	"\x04once\x18\x02 \x01(\tR\x04once\x12\x14\n" +
@@ -4788,154 +4744,153 @@ var file_lkactor_v1_lock_proto_depIdxs = []int32{
 	57,  // 7: lkactor.v1.AcquireRequest.ttl:type_name -> google.protobuf.Duration
 	57,  // 8: lkactor.v1.AcquireRequest.min_hold:type_name -> google.protobuf.Duration
 	57,  // 9: lkactor.v1.AcquireRequest.poll_timeout:type_name -> google.protobuf.Duration
-	57,  // 10: lkactor.v1.AcquireRequest.waited:type_name -> google.protobuf.Duration
-	8,   // 11: lkactor.v1.AcquireRequest.locks:type_name -> lkactor.v1.Claim
-	60,  // 12: lkactor.v1.Claim.mode:type_name -> lkactor.v1.Mode
-	57,  // 13: lkactor.v1.Claim.ttl:type_name -> google.protobuf.Duration
-	57,  // 14: lkactor.v1.Claim.min_hold:type_name -> google.protobuf.Duration
-	59,  // 15: lkactor.v1.AcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
-	58,  // 16: lkactor.v1.AcquireResponse.lease:type_name -> lkactor.v1.Lease
-	61,  // 17: lkactor.v1.AcquireResponse.holders:type_name -> lkactor.v1.Holder
-	62,  // 18: lkactor.v1.AcquireResponse.min_hold:type_name -> lkactor.v1.MinHold
-	63,  // 19: lkactor.v1.AcquireResponse.cycle:type_name -> lkactor.v1.WaitEdge
-	58,  // 20: lkactor.v1.AcquireResponse.leases:type_name -> lkactor.v1.Lease
-	59,  // 21: lkactor.v1.CancelAcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
-	57,  // 22: lkactor.v1.RenewRequest.ttl:type_name -> google.protobuf.Duration
-	58,  // 23: lkactor.v1.RenewResponse.lease:type_name -> lkactor.v1.Lease
-	64,  // 24: lkactor.v1.GetLockResponse.lock:type_name -> lkactor.v1.Lock
-	65,  // 25: lkactor.v1.GetLockResponse.timeline:type_name -> lkactor.v1.Interval
-	66,  // 26: lkactor.v1.GetSessionResponse.session:type_name -> lkactor.v1.Session
-	64,  // 27: lkactor.v1.GetSessionResponse.contended:type_name -> lkactor.v1.Lock
-	50,  // 28: lkactor.v1.GetSessionResponse.blocked:type_name -> lkactor.v1.GetSessionResponse.Blocked
-	64,  // 29: lkactor.v1.ListLocksResponse.locks:type_name -> lkactor.v1.Lock
-	0,   // 30: lkactor.v1.ListSessionsRequest.state:type_name -> lkactor.v1.ListSessionsRequest.State
-	66,  // 31: lkactor.v1.ListSessionsResponse.sessions:type_name -> lkactor.v1.Session
-	51,  // 32: lkactor.v1.GetWaitChainResponse.links:type_name -> lkactor.v1.GetWaitChainResponse.Link
-	57,  // 33: lkactor.v1.ListEventsRequest.poll_timeout:type_name -> google.protobuf.Duration
-	67,  // 34: lkactor.v1.ListEventsResponse.events:type_name -> lkactor.v1.Event
-	67,  // 35: lkactor.v1.ListProblemsResponse.deadlocks:type_name -> lkactor.v1.Event
-	67,  // 36: lkactor.v1.ListProblemsResponse.expiries:type_name -> lkactor.v1.Event
-	67,  // 37: lkactor.v1.ListProblemsResponse.rejected_writes:type_name -> lkactor.v1.Event
-	38,  // 38: lkactor.v1.ListProblemsResponse.refusing_leases:type_name -> lkactor.v1.RefusingLease
-	67,  // 39: lkactor.v1.ListProblemsResponse.revocations:type_name -> lkactor.v1.Event
-	68,  // 40: lkactor.v1.RefusingLease.session:type_name -> lkactor.v1.SessionInfo
-	57,  // 41: lkactor.v1.RefusingLease.held_for:type_name -> google.protobuf.Duration
-	57,  // 42: lkactor.v1.RefusingLease.refused_ago:type_name -> google.protobuf.Duration
-	52,  // 43: lkactor.v1.GetStatsResponse.totals:type_name -> lkactor.v1.GetStatsResponse.Totals
-	53,  // 44: lkactor.v1.GetStatsResponse.samples:type_name -> lkactor.v1.GetStatsResponse.Sample
-	57,  // 45: lkactor.v1.GetStatsResponse.sample_period:type_name -> google.protobuf.Duration
-	54,  // 46: lkactor.v1.GetStatsResponse.blockers:type_name -> lkactor.v1.GetStatsResponse.Blocker
-	54,  // 47: lkactor.v1.GetStatsResponse.roots:type_name -> lkactor.v1.GetStatsResponse.Blocker
-	55,  // 48: lkactor.v1.GetUserResponse.roles:type_name -> lkactor.v1.GetUserResponse.RolesEntry
-	57,  // 49: lkactor.v1.GetUserResponse.max_ttl:type_name -> google.protobuf.Duration
-	67,  // 50: lkactor.v1.WatchResponse.events:type_name -> lkactor.v1.Event
-	47,  // 51: lkactor.v1.BatchRequest.requests:type_name -> lkactor.v1.Request
-	56,  // 52: lkactor.v1.BatchResponse.items:type_name -> lkactor.v1.BatchResponse.Item
-	1,   // 53: lkactor.v1.Request.open_session:type_name -> lkactor.v1.OpenSessionRequest
-	3,   // 54: lkactor.v1.Request.keep_alive:type_name -> lkactor.v1.KeepAliveRequest
-	5,   // 55: lkactor.v1.Request.close_session:type_name -> lkactor.v1.CloseSessionRequest
-	7,   // 56: lkactor.v1.Request.acquire:type_name -> lkactor.v1.AcquireRequest
-	10,  // 57: lkactor.v1.Request.cancel_acquire:type_name -> lkactor.v1.CancelAcquireRequest
-	12,  // 58: lkactor.v1.Request.renew:type_name -> lkactor.v1.RenewRequest
-	14,  // 59: lkactor.v1.Request.release:type_name -> lkactor.v1.ReleaseRequest
-	18,  // 60: lkactor.v1.Request.write:type_name -> lkactor.v1.WriteRequest
-	20,  // 61: lkactor.v1.Request.delete:type_name -> lkactor.v1.DeleteRequest
-	69,  // 62: lkactor.v1.Request.revoke:type_name -> lkactor.v1.RevokeRequest
-	70,  // 63: lkactor.v1.Request.revoke_session:type_name -> lkactor.v1.RevokeSessionRequest
-	22,  // 64: lkactor.v1.Request.read:type_name -> lkactor.v1.ReadRequest
-	24,  // 65: lkactor.v1.Request.get_lock:type_name -> lkactor.v1.GetLockRequest
-	26,  // 66: lkactor.v1.Request.get_session:type_name -> lkactor.v1.GetSessionRequest
-	28,  // 67: lkactor.v1.Request.list_locks:type_name -> lkactor.v1.ListLocksRequest
-	30,  // 68: lkactor.v1.Request.list_sessions:type_name -> lkactor.v1.ListSessionsRequest
-	32,  // 69: lkactor.v1.Request.get_wait_chain:type_name -> lkactor.v1.GetWaitChainRequest
-	34,  // 70: lkactor.v1.Request.list_events:type_name -> lkactor.v1.ListEventsRequest
-	36,  // 71: lkactor.v1.Request.list_problems:type_name -> lkactor.v1.ListProblemsRequest
-	39,  // 72: lkactor.v1.Request.get_stats:type_name -> lkactor.v1.GetStatsRequest
-	16,  // 73: lkactor.v1.Request.mark_done:type_name -> lkactor.v1.MarkDoneRequest
-	71,  // 74: lkactor.v1.Response.error:type_name -> lkactor.v1.Error
-	2,   // 75: lkactor.v1.Response.open_session:type_name -> lkactor.v1.OpenSessionResponse
-	4,   // 76: lkactor.v1.Response.keep_alive:type_name -> lkactor.v1.KeepAliveResponse
-	6,   // 77: lkactor.v1.Response.close_session:type_name -> lkactor.v1.CloseSessionResponse
-	9,   // 78: lkactor.v1.Response.acquire:type_name -> lkactor.v1.AcquireResponse
-	11,  // 79: lkactor.v1.Response.cancel_acquire:type_name -> lkactor.v1.CancelAcquireResponse
-	13,  // 80: lkactor.v1.Response.renew:type_name -> lkactor.v1.RenewResponse
-	15,  // 81: lkactor.v1.Response.release:type_name -> lkactor.v1.ReleaseResponse
-	19,  // 82: lkactor.v1.Response.write:type_name -> lkactor.v1.WriteResponse
-	21,  // 83: lkactor.v1.Response.delete:type_name -> lkactor.v1.DeleteResponse
-	72,  // 84: lkactor.v1.Response.revoke:type_name -> lkactor.v1.RevokeResponse
-	73,  // 85: lkactor.v1.Response.revoke_session:type_name -> lkactor.v1.RevokeSessionResponse
-	23,  // 86: lkactor.v1.Response.read:type_name -> lkactor.v1.ReadResponse
-	25,  // 87: lkactor.v1.Response.get_lock:type_name -> lkactor.v1.GetLockResponse
-	27,  // 88: lkactor.v1.Response.get_session:type_name -> lkactor.v1.GetSessionResponse
-	29,  // 89: lkactor.v1.Response.list_locks:type_name -> lkactor.v1.ListLocksResponse
-	31,  // 90: lkactor.v1.Response.list_sessions:type_name -> lkactor.v1.ListSessionsResponse
-	33,  // 91: lkactor.v1.Response.get_wait_chain:type_name -> lkactor.v1.GetWaitChainResponse
-	35,  // 92: lkactor.v1.Response.list_events:type_name -> lkactor.v1.ListEventsResponse
-	37,  // 93: lkactor.v1.Response.list_problems:type_name -> lkactor.v1.ListProblemsResponse
-	40,  // 94: lkactor.v1.Response.get_stats:type_name -> lkactor.v1.GetStatsResponse
-	17,  // 95: lkactor.v1.Response.mark_done:type_name -> lkactor.v1.MarkDoneResponse
-	74,  // 96: lkactor.v1.GetSessionResponse.Blocked.waiter:type_name -> lkactor.v1.Waiter
-	68,  // 97: lkactor.v1.GetSessionResponse.Blocked.holder:type_name -> lkactor.v1.SessionInfo
-	74,  // 98: lkactor.v1.GetWaitChainResponse.Link.waiter:type_name -> lkactor.v1.Waiter
-	64,  // 99: lkactor.v1.GetWaitChainResponse.Link.lock:type_name -> lkactor.v1.Lock
-	57,  // 100: lkactor.v1.GetStatsResponse.Totals.longest_wait:type_name -> google.protobuf.Duration
-	57,  // 101: lkactor.v1.GetStatsResponse.Sample.mean_wait:type_name -> google.protobuf.Duration
-	57,  // 102: lkactor.v1.GetStatsResponse.Sample.max_wait:type_name -> google.protobuf.Duration
-	61,  // 103: lkactor.v1.GetStatsResponse.Blocker.holder:type_name -> lkactor.v1.Holder
-	57,  // 104: lkactor.v1.GetStatsResponse.Blocker.longest_wait:type_name -> google.protobuf.Duration
-	68,  // 105: lkactor.v1.GetStatsResponse.Blocker.chain_start:type_name -> lkactor.v1.SessionInfo
-	62,  // 106: lkactor.v1.GetStatsResponse.Blocker.min_hold:type_name -> lkactor.v1.MinHold
-	57,  // 107: lkactor.v1.GetStatsResponse.Blocker.longest_wait_behind:type_name -> google.protobuf.Duration
-	48,  // 108: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
-	1,   // 109: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
-	3,   // 110: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
-	5,   // 111: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
-	7,   // 112: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
-	10,  // 113: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
-	12,  // 114: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
-	14,  // 115: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
-	16,  // 116: lkactor.v1.LockService.MarkDone:input_type -> lkactor.v1.MarkDoneRequest
-	18,  // 117: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
-	20,  // 118: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
-	22,  // 119: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
-	24,  // 120: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
-	26,  // 121: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
-	28,  // 122: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
-	30,  // 123: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
-	32,  // 124: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
-	34,  // 125: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
-	36,  // 126: lkactor.v1.LockService.ListProblems:input_type -> lkactor.v1.ListProblemsRequest
-	39,  // 127: lkactor.v1.LockService.GetStats:input_type -> lkactor.v1.GetStatsRequest
-	41,  // 128: lkactor.v1.LockService.GetUser:input_type -> lkactor.v1.GetUserRequest
-	43,  // 129: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
-	45,  // 130: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
-	2,   // 131: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
-	4,   // 132: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
-	6,   // 133: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
-	9,   // 134: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
-	11,  // 135: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
-	13,  // 136: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
-	15,  // 137: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
-	17,  // 138: lkactor.v1.LockService.MarkDone:output_type -> lkactor.v1.MarkDoneResponse
-	19,  // 139: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
-	21,  // 140: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
-	23,  // 141: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
-	25,  // 142: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
-	27,  // 143: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
-	29,  // 144: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
-	31,  // 145: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
-	33,  // 146: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
-	35,  // 147: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
-	37,  // 148: lkactor.v1.LockService.ListProblems:output_type -> lkactor.v1.ListProblemsResponse
-	40,  // 149: lkactor.v1.LockService.GetStats:output_type -> lkactor.v1.GetStatsResponse
-	42,  // 150: lkactor.v1.LockService.GetUser:output_type -> lkactor.v1.GetUserResponse
-	44,  // 151: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
-	46,  // 152: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
-	131, // [131:153] is the sub-list for method output_type
-	109, // [109:131] is the sub-list for method input_type
-	109, // [109:109] is the sub-list for extension type_name
-	109, // [109:109] is the sub-list for extension extendee
-	0,   // [0:109] is the sub-list for field type_name
+	8,   // 10: lkactor.v1.AcquireRequest.locks:type_name -> lkactor.v1.Claim
+	60,  // 11: lkactor.v1.Claim.mode:type_name -> lkactor.v1.Mode
+	57,  // 12: lkactor.v1.Claim.ttl:type_name -> google.protobuf.Duration
+	57,  // 13: lkactor.v1.Claim.min_hold:type_name -> google.protobuf.Duration
+	59,  // 14: lkactor.v1.AcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
+	58,  // 15: lkactor.v1.AcquireResponse.lease:type_name -> lkactor.v1.Lease
+	61,  // 16: lkactor.v1.AcquireResponse.holders:type_name -> lkactor.v1.Holder
+	62,  // 17: lkactor.v1.AcquireResponse.min_hold:type_name -> lkactor.v1.MinHold
+	63,  // 18: lkactor.v1.AcquireResponse.cycle:type_name -> lkactor.v1.WaitEdge
+	58,  // 19: lkactor.v1.AcquireResponse.leases:type_name -> lkactor.v1.Lease
+	59,  // 20: lkactor.v1.CancelAcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
+	57,  // 21: lkactor.v1.RenewRequest.ttl:type_name -> google.protobuf.Duration
+	58,  // 22: lkactor.v1.RenewResponse.lease:type_name -> lkactor.v1.Lease
+	64,  // 23: lkactor.v1.GetLockResponse.lock:type_name -> lkactor.v1.Lock
+	65,  // 24: lkactor.v1.GetLockResponse.timeline:type_name -> lkactor.v1.Interval
+	66,  // 25: lkactor.v1.GetSessionResponse.session:type_name -> lkactor.v1.Session
+	64,  // 26: lkactor.v1.GetSessionResponse.contended:type_name -> lkactor.v1.Lock
+	50,  // 27: lkactor.v1.GetSessionResponse.blocked:type_name -> lkactor.v1.GetSessionResponse.Blocked
+	64,  // 28: lkactor.v1.ListLocksResponse.locks:type_name -> lkactor.v1.Lock
+	0,   // 29: lkactor.v1.ListSessionsRequest.state:type_name -> lkactor.v1.ListSessionsRequest.State
+	66,  // 30: lkactor.v1.ListSessionsResponse.sessions:type_name -> lkactor.v1.Session
+	51,  // 31: lkactor.v1.GetWaitChainResponse.links:type_name -> lkactor.v1.GetWaitChainResponse.Link
+	57,  // 32: lkactor.v1.ListEventsRequest.poll_timeout:type_name -> google.protobuf.Duration
+	67,  // 33: lkactor.v1.ListEventsResponse.events:type_name -> lkactor.v1.Event
+	67,  // 34: lkactor.v1.ListProblemsResponse.deadlocks:type_name -> lkactor.v1.Event
+	67,  // 35: lkactor.v1.ListProblemsResponse.expiries:type_name -> lkactor.v1.Event
+	67,  // 36: lkactor.v1.ListProblemsResponse.rejected_writes:type_name -> lkactor.v1.Event
+	38,  // 37: lkactor.v1.ListProblemsResponse.refusing_leases:type_name -> lkactor.v1.RefusingLease
+	67,  // 38: lkactor.v1.ListProblemsResponse.revocations:type_name -> lkactor.v1.Event
+	68,  // 39: lkactor.v1.RefusingLease.session:type_name -> lkactor.v1.SessionInfo
+	57,  // 40: lkactor.v1.RefusingLease.held_for:type_name -> google.protobuf.Duration
+	57,  // 41: lkactor.v1.RefusingLease.refused_ago:type_name -> google.protobuf.Duration
+	52,  // 42: lkactor.v1.GetStatsResponse.totals:type_name -> lkactor.v1.GetStatsResponse.Totals
+	53,  // 43: lkactor.v1.GetStatsResponse.samples:type_name -> lkactor.v1.GetStatsResponse.Sample
+	57,  // 44: lkactor.v1.GetStatsResponse.sample_period:type_name -> google.protobuf.Duration
+	54,  // 45: lkactor.v1.GetStatsResponse.blockers:type_name -> lkactor.v1.GetStatsResponse.Blocker
+	54,  // 46: lkactor.v1.GetStatsResponse.roots:type_name -> lkactor.v1.GetStatsResponse.Blocker
+	55,  // 47: lkactor.v1.GetUserResponse.roles:type_name -> lkactor.v1.GetUserResponse.RolesEntry
+	57,  // 48: lkactor.v1.GetUserResponse.max_ttl:type_name -> google.protobuf.Duration
+	67,  // 49: lkactor.v1.WatchResponse.events:type_name -> lkactor.v1.Event
+	47,  // 50: lkactor.v1.BatchRequest.requests:type_name -> lkactor.v1.Request
+	56,  // 51: lkactor.v1.BatchResponse.items:type_name -> lkactor.v1.BatchResponse.Item
+	1,   // 52: lkactor.v1.Request.open_session:type_name -> lkactor.v1.OpenSessionRequest
+	3,   // 53: lkactor.v1.Request.keep_alive:type_name -> lkactor.v1.KeepAliveRequest
+	5,   // 54: lkactor.v1.Request.close_session:type_name -> lkactor.v1.CloseSessionRequest
+	7,   // 55: lkactor.v1.Request.acquire:type_name -> lkactor.v1.AcquireRequest
+	10,  // 56: lkactor.v1.Request.cancel_acquire:type_name -> lkactor.v1.CancelAcquireRequest
+	12,  // 57: lkactor.v1.Request.renew:type_name -> lkactor.v1.RenewRequest
+	14,  // 58: lkactor.v1.Request.release:type_name -> lkactor.v1.ReleaseRequest
+	18,  // 59: lkactor.v1.Request.write:type_name -> lkactor.v1.WriteRequest
+	20,  // 60: lkactor.v1.Request.delete:type_name -> lkactor.v1.DeleteRequest
+	69,  // 61: lkactor.v1.Request.revoke:type_name -> lkactor.v1.RevokeRequest
+	70,  // 62: lkactor.v1.Request.revoke_session:type_name -> lkactor.v1.RevokeSessionRequest
+	22,  // 63: lkactor.v1.Request.read:type_name -> lkactor.v1.ReadRequest
+	24,  // 64: lkactor.v1.Request.get_lock:type_name -> lkactor.v1.GetLockRequest
+	26,  // 65: lkactor.v1.Request.get_session:type_name -> lkactor.v1.GetSessionRequest
+	28,  // 66: lkactor.v1.Request.list_locks:type_name -> lkactor.v1.ListLocksRequest
+	30,  // 67: lkactor.v1.Request.list_sessions:type_name -> lkactor.v1.ListSessionsRequest
+	32,  // 68: lkactor.v1.Request.get_wait_chain:type_name -> lkactor.v1.GetWaitChainRequest
+	34,  // 69: lkactor.v1.Request.list_events:type_name -> lkactor.v1.ListEventsRequest
+	36,  // 70: lkactor.v1.Request.list_problems:type_name -> lkactor.v1.ListProblemsRequest
+	39,  // 71: lkactor.v1.Request.get_stats:type_name -> lkactor.v1.GetStatsRequest
+	16,  // 72: lkactor.v1.Request.mark_done:type_name -> lkactor.v1.MarkDoneRequest
+	71,  // 73: lkactor.v1.Response.error:type_name -> lkactor.v1.Error
+	2,   // 74: lkactor.v1.Response.open_session:type_name -> lkactor.v1.OpenSessionResponse
+	4,   // 75: lkactor.v1.Response.keep_alive:type_name -> lkactor.v1.KeepAliveResponse
+	6,   // 76: lkactor.v1.Response.close_session:type_name -> lkactor.v1.CloseSessionResponse
+	9,   // 77: lkactor.v1.Response.acquire:type_name -> lkactor.v1.AcquireResponse
+	11,  // 78: lkactor.v1.Response.cancel_acquire:type_name -> lkactor.v1.CancelAcquireResponse
+	13,  // 79: lkactor.v1.Response.renew:type_name -> lkactor.v1.RenewResponse
+	15,  // 80: lkactor.v1.Response.release:type_name -> lkactor.v1.ReleaseResponse
+	19,  // 81: lkactor.v1.Response.write:type_name -> lkactor.v1.WriteResponse
+	21,  // 82: lkactor.v1.Response.delete:type_name -> lkactor.v1.DeleteResponse
+	72,  // 83: lkactor.v1.Response.revoke:type_name -> lkactor.v1.RevokeResponse
+	73,  // 84: lkactor.v1.Response.revoke_session:type_name -> lkactor.v1.RevokeSessionResponse
+	23,  // 85: lkactor.v1.Response.read:type_name -> lkactor.v1.ReadResponse
+	25,  // 86: lkactor.v1.Response.get_lock:type_name -> lkactor.v1.GetLockResponse
+	27,  // 87: lkactor.v1.Response.get_session:type_name -> lkactor.v1.GetSessionResponse
+	29,  // 88: lkactor.v1.Response.list_locks:type_name -> lkactor.v1.ListLocksResponse
+	31,  // 89: lkactor.v1.Response.list_sessions:type_name -> lkactor.v1.ListSessionsResponse
+	33,  // 90: lkactor.v1.Response.get_wait_chain:type_name -> lkactor.v1.GetWaitChainResponse
+	35,  // 91: lkactor.v1.Response.list_events:type_name -> lkactor.v1.ListEventsResponse
+	37,  // 92: lkactor.v1.Response.list_problems:type_name -> lkactor.v1.ListProblemsResponse
+	40,  // 93: lkactor.v1.Response.get_stats:type_name -> lkactor.v1.GetStatsResponse
+	17,  // 94: lkactor.v1.Response.mark_done:type_name -> lkactor.v1.MarkDoneResponse
+	74,  // 95: lkactor.v1.GetSessionResponse.Blocked.waiter:type_name -> lkactor.v1.Waiter
+	68,  // 96: lkactor.v1.GetSessionResponse.Blocked.holder:type_name -> lkactor.v1.SessionInfo
+	74,  // 97: lkactor.v1.GetWaitChainResponse.Link.waiter:type_name -> lkactor.v1.Waiter
+	64,  // 98: lkactor.v1.GetWaitChainResponse.Link.lock:type_name -> lkactor.v1.Lock
+	57,  // 99: lkactor.v1.GetStatsResponse.Totals.longest_wait:type_name -> google.protobuf.Duration
+	57,  // 100: lkactor.v1.GetStatsResponse.Sample.mean_wait:type_name -> google.protobuf.Duration
+	57,  // 101: lkactor.v1.GetStatsResponse.Sample.max_wait:type_name -> google.protobuf.Duration
+	61,  // 102: lkactor.v1.GetStatsResponse.Blocker.holder:type_name -> lkactor.v1.Holder
+	57,  // 103: lkactor.v1.GetStatsResponse.Blocker.longest_wait:type_name -> google.protobuf.Duration
+	68,  // 104: lkactor.v1.GetStatsResponse.Blocker.chain_start:type_name -> lkactor.v1.SessionInfo
+	62,  // 105: lkactor.v1.GetStatsResponse.Blocker.min_hold:type_name -> lkactor.v1.MinHold
+	57,  // 106: lkactor.v1.GetStatsResponse.Blocker.longest_wait_behind:type_name -> google.protobuf.Duration
+	48,  // 107: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
+	1,   // 108: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
+	3,   // 109: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
+	5,   // 110: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
+	7,   // 111: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
+	10,  // 112: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
+	12,  // 113: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
+	14,  // 114: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
+	16,  // 115: lkactor.v1.LockService.MarkDone:input_type -> lkactor.v1.MarkDoneRequest
+	18,  // 116: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
+	20,  // 117: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
+	22,  // 118: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
+	24,  // 119: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
+	26,  // 120: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
+	28,  // 121: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
+	30,  // 122: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
+	32,  // 123: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
+	34,  // 124: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
+	36,  // 125: lkactor.v1.LockService.ListProblems:input_type -> lkactor.v1.ListProblemsRequest
+	39,  // 126: lkactor.v1.LockService.GetStats:input_type -> lkactor.v1.GetStatsRequest
+	41,  // 127: lkactor.v1.LockService.GetUser:input_type -> lkactor.v1.GetUserRequest
+	43,  // 128: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
+	45,  // 129: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
+	2,   // 130: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
+	4,   // 131: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
+	6,   // 132: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
+	9,   // 133: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
+	11,  // 134: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
+	13,  // 135: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
+	15,  // 136: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
+	17,  // 137: lkactor.v1.LockService.MarkDone:output_type -> lkactor.v1.MarkDoneResponse
+	19,  // 138: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
+	21,  // 139: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
+	23,  // 140: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
+	25,  // 141: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
+	27,  // 142: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
+	29,  // 143: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
+	31,  // 144: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
+	33,  // 145: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
+	35,  // 146: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
+	37,  // 147: lkactor.v1.LockService.ListProblems:output_type -> lkactor.v1.ListProblemsResponse
+	40,  // 148: lkactor.v1.LockService.GetStats:output_type -> lkactor.v1.GetStatsResponse
+	42,  // 149: lkactor.v1.LockService.GetUser:output_type -> lkactor.v1.GetUserResponse
+	44,  // 150: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
+	46,  // 151: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
+	130, // [130:152] is the sub-list for method output_type
+	108, // [108:130] is the sub-list for method input_type
+	108, // [108:108] is the sub-list for extension type_name
+	108, // [108:108] is the sub-list for extension extendee
+	0,   // [0:108] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_lock_proto_init() }

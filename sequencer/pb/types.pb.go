@@ -289,10 +289,8 @@ const (
 	Cause_CAUSE_REPLACED Cause = 8
 	// The work has already succeeded for the request's value (N14).
 	Cause_CAUSE_DONE Cause = 9
-	// The lease was never used, because its job had to wait for another lock (N15).
-	Cause_CAUSE_YIELDED Cause = 10
 	// A set goes on waiting in another place, which the next QUEUED event of its session names (N15).
-	Cause_CAUSE_MOVED Cause = 11
+	Cause_CAUSE_MOVED Cause = 10
 )
 
 // Enum value maps for Cause.
@@ -308,8 +306,7 @@ var (
 		7:  "CAUSE_SESSION_CLOSED",
 		8:  "CAUSE_REPLACED",
 		9:  "CAUSE_DONE",
-		10: "CAUSE_YIELDED",
-		11: "CAUSE_MOVED",
+		10: "CAUSE_MOVED",
 	}
 	Cause_value = map[string]int32{
 		"CAUSE_UNSPECIFIED":     0,
@@ -322,8 +319,7 @@ var (
 		"CAUSE_SESSION_CLOSED":  7,
 		"CAUSE_REPLACED":        8,
 		"CAUSE_DONE":            9,
-		"CAUSE_YIELDED":         10,
-		"CAUSE_MOVED":           11,
+		"CAUSE_MOVED":           10,
 	}
 )
 
@@ -2191,7 +2187,7 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\x19EVENT_TYPE_LEADER_CHANGED\x10\x10\x12\x16\n" +
 	"\x12EVENT_TYPE_STALLED\x10\x11\x12\x17\n" +
 	"\x13EVENT_TYPE_PROGRESS\x10\x12\x12\x12\n" +
-	"\x0eEVENT_TYPE_GAP\x10\x13*\x84\x02\n" +
+	"\x0eEVENT_TYPE_GAP\x10\x13*\xf1\x01\n" +
 	"\x05Cause\x12\x15\n" +
 	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rCAUSE_EXPIRED\x10\x01\x12\x12\n" +
@@ -2203,10 +2199,9 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\x14CAUSE_SESSION_CLOSED\x10\a\x12\x12\n" +
 	"\x0eCAUSE_REPLACED\x10\b\x12\x0e\n" +
 	"\n" +
-	"CAUSE_DONE\x10\t\x12\x11\n" +
-	"\rCAUSE_YIELDED\x10\n" +
-	"\x12\x0f\n" +
-	"\vCAUSE_MOVED\x10\v*\x81\x03\n" +
+	"CAUSE_DONE\x10\t\x12\x0f\n" +
+	"\vCAUSE_MOVED\x10\n" +
+	"*\x81\x03\n" +
 	"\x06Reason\x12\x16\n" +
 	"\x12REASON_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17REASON_INVALID_ARGUMENT\x10\x01\x12\x1c\n" +

@@ -14,7 +14,7 @@ import (
 // never be regenerated. A README next to them describes them.
 
 // etlSession is the ID of the session that holds "exports" in the files of 0.1.
-const etlSession = "854e34f9-7a36-4a98-85bf-166c5a35baf7"
+const etlSession = "6b84ef14-addb-44fa-9636-c7c3fb803e64"
 
 // newShellWithFiles starts a parallel test in a directory with a copy of the files of 0.1.
 func newShellWithFiles(t *testing.T) *shell {
