@@ -75,6 +75,14 @@ def test_nested_job_notices_its_callers_lock_while_it_waits_for_another(client, 
     other.release()
 
 
+def test_nested_job_notices_that_its_caller_has_the_only_slot_while_it_waits_for_another(client):
+    other = client.acquire("a")
+    with client.lock("pool", limit=1):
+        block = client.lock_all(["a", Lock("pool", limit=1)], timeout=1)
+        pytest.raises(lkactor.AlreadyHeldError, enter, block).match("'pool' is already held by an enclosing")
+    other.release()
+
+
 def test_nested_job_notices_a_move_to_a_pool_that_its_caller_fills(server, client, monkeypatch):
     monkeypatch.setattr("lkactor._session.CHECK_MOVES_EVERY", 1)
     monkeypatch.setattr("lkactor._session.MAX_POLL", 0.1)
