@@ -289,3 +289,21 @@ func TestSetIsPricedByItsLocks(t *testing.T) {
 		}
 	}
 }
+
+// A set that keeps its locks can close a cycle, even if its session holds nothing yet.
+func TestSetPaysForADeadlockSearch(t *testing.T) {
+	h := newHarness(t, access.Quota{})
+	cost := func(session string) int {
+		h.fleet.Request(&pb.AcquireRequest{SessionId: session, Lock: "L", NoWait: true})
+		call := h.add("", "acquire{session_id:%q seq:1000000 locks{lock:'K' max_queue:1} locks{lock:'L'}}", session)
+		return h.stateCost(call, make(map[string]bool))
+	}
+	h.fleet.Queue("L", 1)
+	small := cost("first")
+	for i := range edgesPerUnit {
+		h.fleet.Queue(fmt.Sprint("L", i), 1)
+	}
+	if large := cost("second"); large <= small {
+		t.Errorf("a set costs %d in a small graph, and %d in a large one", small, large)
+	}
+}
