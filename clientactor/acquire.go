@@ -10,7 +10,7 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// This file has the life of a session's last acquire (N5, N6, N15).
+// This file tracks a session's last acquire (N5, N6, N15).
 
 func (c *ClientState) acquire(req *Acquire) (Verdict, error) {
 	if c.session == nil {

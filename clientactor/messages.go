@@ -123,7 +123,7 @@ type LastAcquire struct {
 	Number uint64        // its arrival number
 	Since  lease.Instant // when it arrived
 	Keeps  bool          // it holds its locks while it waits, from the start
-	Moves  int           // how often it has gone to another place
+	Moves  int           // how often it has moved
 }
 
 // Missing returns the claims that have not been granted.

@@ -8,8 +8,8 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// This file has what a lock does for a set, a request that names other locks too (N15). The queue
-// stops at a set, because only the sequencer can ask whether those locks are free.
+// This file implements a lock's part in granting a set, a request that names other locks too (N15).
+// The queue stops at a set, because only the sequencer can ask whether those locks are free.
 
 // turn returns the set that is first in the queue and compatible, or nil.
 func (l *Lock) turn() *node {

@@ -15,8 +15,8 @@ import (
 //	     100     110
 //
 // The shape depends only on the numbers, and the depth is at most their length in bits. So unlike a
-// balanced tree, it needs no rotations. Those in libraries would not do in any case, because they
-// keep no totals for their subtrees. A nil tree is empty.
+// balanced tree, it needs no rotations. Package btree is no substitute, because it keeps no totals
+// for its subtrees. A nil tree is empty.
 type tree[T any] struct {
 	span[T]
 	children [2]*tree[T] // both nil in a leaf

@@ -75,7 +75,8 @@ func (m *Machine) Recover(floor lease.Token) {
 			m.releaseLock(c.Waiting, lockactor.Release{Client: c.info, Cause: lease.CauseRevoked, DeferAdvance: true})
 		}
 	}
-	m.giveTurns() // none is left, but sets release the leases that they have kept
+	// The queues are empty, so this grants nothing. It releases the leases that sets have kept.
+	m.giveTurns()
 	for c := range m.clients.all {
 		m.revokeAll(c, lease.CauseRevoked)
 	}

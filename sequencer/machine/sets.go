@@ -121,16 +121,16 @@ func (m *Machine) findDone(set *clientactor.LastAcquire) *lease.Claim {
 	return nil
 }
 
-// findBusy returns the next claim after the lock named current, which may be empty, whose lock is
-// not free for the set. It returns nil if there is none.
+// findBusy returns the next claim whose lock is not free for the set, or nil. It starts after the
+// lock named current, or at the first lock if current is empty.
 //
 // The search wraps around. If it began at the first lock each time, a set could use up its moves on
-// two lively locks without ever seeing one that is held for hours, and then keep both for as long.
+// two contended locks without ever seeing one that is held for hours, and then keep both for as long.
 func (m *Machine) findBusy(set *clientactor.LastAcquire, current string) *lease.Claim {
 	start := 1 + slices.IndexFunc(set.Claims, func(claim lease.Claim) bool { return claim.Lock == current })
 	for i := range set.Claims {
 		claim := &set.Claims[(start+i)%len(set.Claims)]
-		if !m.isFree(claim, set.Number) && claim.Lock != current {
+		if claim.Lock != current && !m.isFree(claim, set.Number) {
 			return claim
 		}
 	}
@@ -202,8 +202,7 @@ func (m *Machine) requestClaim(c *clientRecord, claim *lease.Claim) {
 	if claim.Latest == 0 && m.placeCausesDeadlock(c) {
 		m.releaseLock(l.name, lockactor.Release{Client: c.info, Cause: lease.CauseMoved, DeferAdvance: true})
 		cmd.Number = m.nextNumber()
-		cmd.Options.MaxQueue = 0 // it has been admitted
-		m.acquireLock(l, cmd)
+		m.acquireLock(l, cmd) // the queue is as long as before, so MaxQueue admits it again
 	}
 	m.breakCycles(c)
 }

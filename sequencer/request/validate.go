@@ -267,18 +267,18 @@ func checkSeq(seq uint64) *pb.Error {
 	return nil
 }
 
-func checkMode(r Claim) *pb.Error {
-	switch r.GetMode() {
+func checkMode(c Claim) *pb.Error {
+	switch c.GetMode() {
 	case pb.Mode_MODE_UNSPECIFIED, pb.Mode_MODE_EXCLUSIVE:
-		if r.GetLimit() != 0 {
+		if c.GetLimit() != 0 {
 			return Invalid("limit", "requires shared mode")
 		}
 	case pb.Mode_MODE_SHARED:
-		if r.GetMinHold().AsDuration() != 0 {
+		if c.GetMinHold().AsDuration() != 0 {
 			return Invalid("min_hold", "requires exclusive mode")
 		}
 	default:
-		return Invalid("mode", "must be MODE_EXCLUSIVE or MODE_SHARED, got %d", r.GetMode())
+		return Invalid("mode", "must be MODE_EXCLUSIVE or MODE_SHARED, got %d", c.GetMode())
 	}
 	return nil
 }
