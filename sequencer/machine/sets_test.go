@@ -66,8 +66,10 @@ func TestN15_RecoveryLeavesASetNothing(t *testing.T) {
 	f.Request(&pb.AcquireRequest{SessionId: "set", Locks: []*pb.Claim{{Lock: "A", MaxQueue: 1}, {Lock: "B"}}})
 	f.AcquireSet("behind", "A", "C")
 	f.Recover(100)
-	if got := f.Usage(""); got.Leases != 1 {
-		t.Errorf("the usage is %+v, want only the holder's revoked lease", got)
+	for _, session := range []string{"set", "behind"} {
+		if got := summaryOf(f, session); got.Leases != 0 || got.Awaited != 0 {
+			t.Errorf("%s is left with %+v, want no lease and no request", session, got)
+		}
 	}
 }
 

@@ -15,7 +15,7 @@ const valueOverhead = 256
 // Usage is the part of the state that counts against one user's quota.
 type Usage struct {
 	Sessions    int
-	Leases      int // including minimum holds, and every lock that a queued request lacks
+	Leases      int // including minimum holds and queued requests; see quotaLeases
 	StoredBytes int
 }
 
@@ -41,6 +41,7 @@ type SessionSummary struct {
 	LastClaims int    // the number of locks in that acquire
 	Leases     int
 	Awaited    int // the leases that its queued request lacks, or 0 if it has none
+	Remembered int // what its last set adds to Usage.Leases besides those two, until the next acquire
 }
 
 // Session returns the summary of a session in a live machine, and reports whether the session is
@@ -59,6 +60,7 @@ func (m *Machine) Session(id string) (SessionSummary, bool) {
 		LastClaims: len(c.Session.Last.Claims),
 		Leases:     c.Leases,
 		Awaited:    c.Awaited(),
+		Remembered: quotaLeases(&c.Summary) - c.Leases - c.Awaited(),
 	}, true
 }
 
@@ -132,8 +134,15 @@ func (s *liveState) charge(user string, delta Usage) {
 }
 
 // quotaLeases returns what a session adds to Usage.Leases. A waiting set counts as all its locks,
-// because no quota is checked when it is granted (N15).
-func quotaLeases(s *clientactor.Summary) int { return s.Leases + s.Awaited() }
+// because no quota is checked when it is granted. It goes on counting for as long as the session
+// remembers it, so that refused sets cannot fill the memory (N15).
+func quotaLeases(s *clientactor.Summary) int {
+	n := s.Leases + s.Awaited()
+	if s.Session != nil && len(s.Session.Last.Claims) > 1 {
+		return max(n, len(s.Session.Last.Claims))
+	}
+	return n
+}
 
 // chargeMinHold updates Usage.Leases if e starts or ends a minimum hold.
 func (s *liveState) chargeMinHold(e *lease.Event) {

@@ -108,7 +108,11 @@ func (q *Queue) reserveAcquire(r *reservation, user *account, req *pb.AcquireReq
 			return err
 		}
 	}
-	if err := q.reserveUsage(r, user, machine.Usage{Leases: claims}); err != nil {
+	growth := claims
+	if reserved.count == 0 {
+		growth = max(claims-session.Remembered, 0) // the session forgets its last set
+	}
+	if err := q.reserveUsage(r, user, machine.Usage{Leases: growth}); err != nil {
 		return err
 	}
 	r.acquires[req.SessionId] = reservedAcquires{count: reserved.count + claims, lastSeq: req.Seq}
