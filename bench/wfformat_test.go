@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -44,6 +45,9 @@ type wfTask struct {
 // readWorkflow returns the tasks in a WfFormat file.
 func readWorkflow(path string) ([]recordedTask, error) {
 	data, err := os.ReadFile(path)
+	if err != nil && !filepath.IsAbs(path) {
+		return nil, fmt.Errorf("%w; go test runs in the package's directory, so give an absolute path", err)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -84,6 +88,9 @@ func parseWorkflow(data []byte) ([]recordedTask, error) {
 			return nil, fmt.Errorf("task %q: %w", task.ID, err)
 		}
 	}
+	if !slices.ContainsFunc(tasks, func(task recordedTask) bool { return len(task.Inputs)+len(task.Outputs) > 0 }) {
+		return nil, errors.New("no task has inputFiles or outputFiles, so there is nothing to lock")
+	}
 	return tasks, checkAcyclic(tasks)
 }
 
@@ -109,6 +116,9 @@ func (t *wfTask) convert(index map[string]int) (recordedTask, error) {
 	seconds := t.RuntimeInSeconds
 	if seconds == nil || *seconds < 0 || *seconds > maxRuntime.Seconds() {
 		return recordedTask{}, errors.New("workflow.execution.tasks must give it a runtimeInSeconds between 0 and a year")
+	}
+	if t.Parents == nil {
+		return recordedTask{}, errors.New("it has no list of parents; write [] if it has none")
 	}
 	task := recordedTask{ID: t.ID, Work: time.Duration(*seconds * float64(time.Second))}
 	for _, parent := range distinct(t.Parents) {
@@ -183,10 +193,12 @@ func TestBadWorkflowGetsAnErrorWithTheTask(t *testing.T) {
 		{`"parents": []`, `"parents": ["merge"]`, `task "merge" is its own ancestor`},
 		{`"id": "split", "parents"`, `"id": "merge", "parents"`, `task "merge", element 1`},
 		{`"id": "split", "runtime`, `"id": "other", "runtime`, `task "split": workflow.execution.tasks must`},
+		{`"parents": []`, `"children": ["merge"]`, `task "split": it has no list of parents`},
+		{`Files"`, `s"`, "no task has inputFiles or outputFiles"},
 		{`: 1.5}`, `: -1}`, `task "split": workflow.execution.tasks must`},
 		{`: 1.5}`, `: 1e30}`, `task "split": workflow.execution.tasks must`},
 	} {
-		_, err := parseWorkflow([]byte(strings.Replace(exampleWorkflow, test.old, test.new, 1)))
+		_, err := parseWorkflow([]byte(strings.ReplaceAll(exampleWorkflow, test.old, test.new)))
 		if err == nil || !strings.Contains(err.Error(), test.want) {
 			t.Errorf("with %s: got error %v, want %q", test.new, err, test.want)
 		}
