@@ -38,6 +38,16 @@ $`)
 	sh.run("lkactor revoke b --session ''", 64, "non-empty --session")
 }
 
+func TestRevokeAWaiterAndALeaseWithoutAJob(t *testing.T) {
+	sh, _ := newServer(t)
+	sh.run("lkactor acquire --lock b --ttl 1h", 0, "")
+	report := sh.waiter("report", "--lock a --lock b")
+	sh.run("lkactor revoke b", 0, "Revoked b")
+	sh.run("lkactor why report", 0, "\nalready revoked; if its work has stopped: lkactor revoke --force --token 1 b\n")
+	sh.run("lkactor revoke --session report", 0, "")
+	report.exits(79, `acquire "b": revoked by an operator before the job began`)
+}
+
 func TestForcedRevocationNamesOneLease(t *testing.T) {
 	sh, _ := newServer(t)
 	sh.run("lkactor revoke --token 0 a", 64, "positive number and a lock")

@@ -54,8 +54,8 @@ If that has ended, the command fails and leaves the next holder alone. --force
 requires a token or a session ID; without one, it prints the command to run.
 
 With --session and no LOCK, cancel the session's queued request and revoke all
-its leases. With --force, also end the session. With both --session and LOCK,
-revoke only that session's lease on the lock.`,
+its leases. With --force, also end the session; a waiting job then queues again.
+With both --session and LOCK, revoke only that session's lease on the lock.`,
 		Example: `  lkactor revoke --token 41 exports/daily
   lkactor revoke --force --token 41 exports/daily
   lkactor revoke --session nightly-report`,

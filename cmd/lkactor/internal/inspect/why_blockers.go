@@ -52,6 +52,9 @@ func (b *blocker) remedy() string {
 	if b.minHold != nil {
 		return "to clear it: " + b.revokeCommand(true)
 	}
+	if b.holder.GetLease().GetRevoked() {
+		return "already revoked; if its work has stopped: " + b.revokeCommand(true)
+	}
 	return "to stop it: " + b.revokeCommand(false)
 }
 

@@ -129,7 +129,7 @@ func (f *lockFlags) acquireExit(err error) error {
 	case ok && errors.Is(err, client.ErrReplaced):
 		return cli.Exitf(cli.ExitLocked, "%q: %w", failure.Lock, failure.Err)
 	case errors.Is(err, client.ErrRevoked):
-		return &cli.CodeError{Code: cli.ExitLost, Err: err}
+		return cli.Exitf(cli.ExitLost, "%w by an operator before the job began", err)
 	case ok && errors.Is(err, client.ErrAlreadyHeld):
 		request, _ := f.locks.find(failure.Lock)
 		return nestedError(request, isHeldShared(failure.Response))
