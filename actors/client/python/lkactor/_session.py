@@ -929,8 +929,9 @@ def _held_by_parent(lock: Lock, held_shared: bool) -> str:
 
 
 def _blocked_task(request: _Request, other: _Request) -> str:
+    lock = min(request.locks.keys() & other.locks.keys(), default=request.lock)
     return (
-        f"lock {request.lock!r}: waiting would block the event loop of a task that is ahead, "
+        f"lock {lock!r}: waiting would block the event loop of a task that is ahead, "
         f"acquiring {other.lock!r}; use 'async with'"
     )
 
