@@ -203,7 +203,7 @@ func (s *Session) findLosses(leases []*Lease, resp *pb.CloseSessionResponse) err
 			losses = append(losses, l.lossError(errRevokedByForce))
 		}
 	}
-	return errors.Join(losses...)
+	return joinLeaseErrors(losses)
 }
 
 // A closeOnce runs a function once, and makes later callers wait for its result. Unlike with

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -78,6 +79,28 @@ type AcquireError struct {
 	// cycle for ErrDeadlock, and the higher version for ErrReplaced.
 	Response *AcquireResponse
 	Err      error
+}
+
+// maxErrorLines limits the leases that the message of an error lists.
+const maxErrorLines = 10
+
+// leaseErrors has the errors of more leases than a message should list.
+type leaseErrors struct{ errs []error }
+
+// joinLeaseErrors is like [errors.Join], but keeps the message short even for thousands of leases.
+// It may modify errs.
+func joinLeaseErrors(errs []error) error {
+	errs = slices.DeleteFunc(errs, func(err error) bool { return err == nil })
+	if len(errs) > maxErrorLines {
+		return &leaseErrors{errs}
+	}
+	return errors.Join(errs...)
+}
+
+func (e *leaseErrors) Unwrap() []error { return e.errs }
+
+func (e *leaseErrors) Error() string {
+	return fmt.Sprintf("%v\nand %d more", errors.Join(e.errs[:maxErrorLines]...), len(e.errs)-maxErrorLines)
 }
 
 func notRecorded(value string, cause error) error {

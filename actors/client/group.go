@@ -159,7 +159,7 @@ func abandonAll(ctx context.Context, leases []*Lease) error {
 		errs[i] = l.release(ctx, true)
 		return nil
 	})
-	return errors.Join(errs...)
+	return joinLeaseErrors(errs)
 }
 
 // abandonInBackground is like Abandon, but does not wait. The session finishes the releases before
@@ -206,7 +206,7 @@ func (g *Group) lossLocked() error {
 			losses = append(losses, l.lost)
 		}
 	}
-	return errors.Join(losses...)
+	return joinLeaseErrors(losses)
 }
 
 // clearMinHolds clears the minimum holds of the leases that were released early (N10). The

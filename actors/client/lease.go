@@ -393,11 +393,15 @@ func (l *Lease) lossError(cause error) error {
 }
 
 func (l *Lease) logLoss(cause error) {
-	level := slog.LevelWarn
-	if cause == ErrDeadlock {
-		level = slog.LevelDebug // the victim starts over, or its caller gets the error
-	}
 	s := l.session
+	level := slog.LevelDebug
+	// A deadlock victim starts over, or its caller gets the error. A set may have thousands of
+	// leases, and the first loss already stops its job.
+	warnedOfSet := s.warned != nil && s.warned != l && s.warned.seq == l.seq
+	if cause != ErrDeadlock && !warnedOfSet {
+		level = slog.LevelWarn
+		s.warned = l
+	}
 	s.client.log.Log(s.ctx, level, "lease lost", "session", s.name, "lock", l.Lock(), "token", l.Token(), "cause", cause)
 }
 

@@ -53,6 +53,8 @@ type Session struct {
 	// unreported is the last lease that was found to be revoked by force after its context had been
 	// canceled. Close reports it.
 	unreported *Lease
+	// warned is the last lease whose loss was logged as a warning.
+	warned *Lease
 	// cleanups has the unacknowledged Release and CancelAcquire requests. No acquire is sent
 	// until it is empty, so its size is bounded by the number of leases.
 	cleanups map[*pb.Request]struct{}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -55,6 +56,32 @@ func TestWideJobThatDoesNotStartLeavesNothing(t *testing.T) {
 			check(t, result.CloseErr)
 			wantEqual(t, "started", result.Started, !whileGranted)
 			check(t, run(t.Context(), c, manyClaims(1500, 70, client.NoWait()), noWork))
+		})
+	}
+}
+
+func TestWideJobReportsItsLossBriefly(t *testing.T) {
+	for name, lose := range map[string]func(*spy, *client.Client, *client.Group) error{
+		"expired": func(spy *spy, _ *client.Client, g *client.Group) error {
+			spy.on("keep_alive", loseRequest)
+			<-g.Context().Done()
+			return nil
+		},
+		"revoked": func(_ *spy, c *client.Client, g *client.Group) error {
+			_, err := c.RevokeSession(context.Background(), g.Session().ID(), true)
+			<-g.Context().Done()
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
+				err := run(t.Context(), spy.client, manyClaims(50, 2), func(_ context.Context, g *client.Group) error {
+					return lose(spy, c, g)
+				})
+				wantError(t, err, client.ErrLeaseLost)
+				wantMessage(t, err, `^(lock .*\n){10}and 40 more$`)
+				wantEqual(t, "warnings", strings.Count(spy.log.String(), `WARN msg="lease lost"`), 1)
+			})
 		})
 	}
 }
