@@ -94,6 +94,21 @@ func TestJobWithExpireAfterStartsOrFailsAtAnyLatency(t *testing.T) {
 	}
 }
 
+func TestGrantThatIsTooOldForOneLeaseIsPolledAgain(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, _ *client.Client) {
+		c := intercept(t, engine, func(req *pb.Request, forward func() *pb.Response) *pb.Response {
+			if len(req.GetAcquire().GetLocks()) > 0 {
+				time.Sleep(300 * time.Millisecond)
+			}
+			return forward()
+		})
+		locks := []client.Claim{client.Lock("A"), client.Lock("B", client.ExpireAfter(200*time.Millisecond))}
+		result, err := c.Run(t.Context(), client.Job{Locks: locks, Wait: time.Minute}, noWork)
+		check(t, err)
+		wantEqual(t, "attempts", result.Attempts, 1)
+	})
+}
+
 func TestN15_JobSendsItsLocksOnceAndFollowsItsMoves(t *testing.T) {
 	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
 		other := open(t, c, "other")

@@ -38,6 +38,7 @@ func TestConflictWithAParentIsNoticedBeforeAnyWait(t *testing.T) {
 		{"--lock z", "--shared-lock a --shared-lock z", reentrant},
 		{"--shared-lock y --lock z", "--lock a --shared-lock y --semaphore z=2", reentrant},
 		{"--semaphore z=1", "--semaphore z=1", reentrant},
+		{"--semaphore z=1", "--lock a --semaphore z=1", reentrant},
 		{"--shared-lock z", "--lock z", upgrade},
 		{"--shared-lock z", "--lock z --wait 0s", upgrade},
 		{"--shared-lock z", "--lock a --lock z", upgrade},
@@ -109,6 +110,13 @@ func TestJobEnvironmentListsItsParents(t *testing.T) {
 LKACTOR_SESSIONS=outer `+held.group.Session().ID()+`
 LKACTOR_SESSION_NOTE=kept`)
 	})
+}
+
+func TestUnreadableFilesOfParentsStayInTheList(t *testing.T) {
+	entries := []Lease{{File: "/missing/1"}, {File: "/missing/2"}}
+	list, err := parents{entries: entries, leases: expand(entries)}.listWith("own", []Lease{{Lock: "a", Token: 7}})
+	check(t, err)
+	wantEqual(t, "list", list.value, `[{"file":"/missing/1"},{"file":"/missing/2"},{"lock":"a","token":"7"}]`)
 }
 
 func TestJobLease(t *testing.T) {
