@@ -12,11 +12,11 @@ import (
 	"github.com/leasekeeper/lkactor/actors/client"
 )
 
-// Each job needs two neighbors in a ring of locks, so most of them yield.
-func TestYieldAcrossLeaderChange(t *testing.T) {
+// Each job needs two neighbors in a ring of locks, so most of them wait, and some move (N15).
+func TestSetsAcrossLeaderChange(t *testing.T) {
 	t.Parallel()
 	const ring = 5
-	for _, at := range []step{"Release", "LOCKED"} {
+	for _, at := range []step{"QUEUED", "GRANTED"} {
 		for name, change := range leaderChanges {
 			if testing.Short() && name != "crash" {
 				continue
@@ -28,9 +28,11 @@ func TestYieldAcrossLeaderChange(t *testing.T) {
 				cl := client.New(transport)
 				defer cl.Close()
 
+				// With OnWait, the first poll returns QUEUED instead of being parked until the grant.
+				onWait := client.OnWait(func(string, time.Duration, *client.AcquireResponse) {})
 				var jobs sync.WaitGroup
 				for i := range 2 * ring {
-					locks := []client.Claim{client.Lock(fmt.Sprint(i % ring)), client.Lock(fmt.Sprint((i + 1) % ring))}
+					locks := []client.Claim{client.Lock(fmt.Sprint(i%ring), onWait), client.Lock(fmt.Sprint((i + 1) % ring))}
 					jobs.Go(func() {
 						result, err := cl.Run(t.Context(), client.Job{Locks: locks, TTL: time.Minute}, checkLeases(cl))
 						if err != nil || result.Attempts != 1 {
