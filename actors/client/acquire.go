@@ -320,10 +320,17 @@ func (s *Session) sendPoll(ctx context.Context, req *pb.AcquireRequest, parked t
 }
 
 func (s *Session) cancelAcquire(seq uint64) {
-	cancel := &pb.CancelAcquireRequest{SessionId: s.id, Seq: seq}
-	req := &pb.Request{Op: &pb.Request_CancelAcquire{CancelAcquire: cancel}}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.addCleanup(req)
+	req := s.queueCancel(seq)
 	s.cleanUpInBackground(req)
+}
+
+// queueCancel adds a CancelAcquire request to the session's cleanups. The caller must hold mu and
+// the session's turn, and must send the request.
+func (s *Session) queueCancel(seq uint64) *pb.Request {
+	cancel := &pb.CancelAcquireRequest{SessionId: s.id, Seq: seq}
+	req := &pb.Request{Op: &pb.Request_CancelAcquire{CancelAcquire: cancel}}
+	s.addCleanup(req)
+	return req
 }

@@ -3,10 +3,12 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/internal/timing"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 // A Group is the set of leases on which the work of a job depends; see [Client.Run]. A Group
@@ -83,7 +85,7 @@ func (g *Group) acquire(ctx context.Context, a *acquisition) ([]*Lease, error) {
 		return nil, err
 	}
 	if err := g.add(leases); err != nil {
-		_ = abandonAll(ctx, leases) // continues in the background if it fails
+		_ = g.session.abandonAll(ctx, leases) // continues in the background if it fails
 		return nil, a.failure(nil, err)
 	}
 	return leases, nil
@@ -147,19 +149,55 @@ func (g *Group) Abandon(ctx context.Context) error {
 	// Stop all leases before releasing any. Otherwise a slow release could let another lease
 	// expire, and that lease would be reported as lost.
 	_ = g.stop() // each release reports its own loss
-	return abandonAll(ctx, g.Leases())
+	return g.session.abandonAll(ctx, g.Leases())
 }
 
 // abandonAll releases leases without leaving minimum holds, and joins the errors. The leases must be
-// in name order.
-func abandonAll(ctx context.Context, leases []*Lease) error {
+// in name order, and include all that are still in use of those that were granted with them.
+func (s *Session) abandonAll(ctx context.Context, leases []*Lease) error {
+	var cancelErr error
+	if req := s.cancelLastSet(leases); req != nil {
+		if err := s.sendRelease(ctx, req); err != nil {
+			cancelErr = fmt.Errorf("release locks: %w", err)
+		}
+	}
 	errs := make([]error, len(leases))
 	_ = sendAll(leases, func(l *Lease) error {
 		i, _ := searchLeases(leases, l.Lock())
-		errs[i] = l.release(ctx, true)
+		errs[i] = l.release(ctx, true) // only reports the loss of a lease whose set was canceled
 		return nil
 	})
-	return joinLeaseErrors(errs)
+	return joinLeaseErrors(append(errs, cancelErr))
+}
+
+// cancelLastSet marks as released the leases that the session's last acquire was granted as a set.
+// It returns one request that releases them all, which the caller must send, or nil if each needs
+// its own. On a slow link, thousands of releases would not finish before Close gives up.
+func (s *Session) cancelLastSet(leases []*Lease) *pb.Request {
+	select {
+	case s.turn <- struct{}{}:
+		defer func() { <-s.turn }()
+	default:
+		return nil // another acquire is in progress, and would make the cancel stale (N6)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	set := slices.DeleteFunc(slices.Clone(leases), func(l *Lease) bool { return l.seq != s.seq || l.released })
+	for _, l := range set {
+		l.checkExpiry()
+		if l.kept || l.timedOut { // only a release can report an expiry (N7)
+			return nil
+		}
+	}
+	if len(set) < 2 {
+		return nil
+	}
+	for _, l := range set {
+		l.stop(errReleased)
+		l.released = true
+		l.remove()
+	}
+	return s.queueCancel(s.seq)
 }
 
 // abandonInBackground is like Abandon, but does not wait. The session finishes the releases before

@@ -260,6 +260,15 @@ func (l *Lease) release(ctx context.Context, skipMinHold bool) error {
 	req := l.queueRelease(skipMinHold)
 	s.mu.Unlock()
 
+	if err := s.sendRelease(ctx, req); err != nil && lost == nil {
+		return fmt.Errorf("release %q: %w", l.Lock(), err)
+	}
+	return lost
+}
+
+// sendRelease sends a request from s.cleanups that ends leases. If it returns an error, the request
+// is repeated in the background.
+func (s *Session) sendRelease(ctx context.Context, req *pb.Request) error {
 	err := s.cleanUp(ctx, req)
 	if err != nil && context.Cause(ctx) == errReleased {
 		// The caller has passed the context of its work, which the release itself has canceled.
@@ -267,13 +276,11 @@ func (l *Lease) release(ctx context.Context, skipMinHold bool) error {
 		defer cancel()
 		err = s.cleanUp(ctx, req)
 	}
-	if err != nil && s.ctx.Err() == nil {
-		s.cleanUpInBackground(req)
-		if lost == nil {
-			return fmt.Errorf("release %q: %w", l.Lock(), err)
-		}
+	if err == nil || s.ctx.Err() != nil {
+		return nil
 	}
-	return lost
+	s.cleanUpInBackground(req)
+	return err
 }
 
 // Expire treats the lease as if its time were up, unless it is already lost or released. It is for

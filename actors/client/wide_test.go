@@ -60,6 +60,29 @@ func TestWideJobThatDoesNotStartLeavesNothing(t *testing.T) {
 	}
 }
 
+func TestWideJobIsAbandonedWithOneRequest(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
+		check(t, run(t.Context(), spy.client, manyClaims(1500, 70, client.MinHold(time.Hour)),
+			func(ctx context.Context, g *client.Group) error {
+				check(t, g.Abandon(ctx))
+				return run(t.Context(), c, manyClaims(1500, 70, client.NoWait()), noWork)
+			}))
+		spy.wantSent(t, "cancel_acquire", "[0s]")
+		spy.wantSent(t, "release", "[]")
+	})
+}
+
+func TestSetIsAbandonedWhileItsSessionWaitsForAnotherLock(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		acquire(t, open(t, c, "other"), "Z")
+		check(t, run(t.Context(), c, claims("A B"), func(ctx context.Context, g *client.Group) error {
+			startAcquire(t.Context(), g.Session(), "Z")
+			check(t, g.Abandon(ctx))
+			return run(t.Context(), c, claims("A B", client.NoWait()), noWork)
+		}))
+	})
+}
+
 func TestWideJobReportsItsLossBriefly(t *testing.T) {
 	for name, lose := range map[string]func(*spy, *client.Client, *client.Group) error{
 		"expired": func(spy *spy, _ *client.Client, g *client.Group) error {
