@@ -66,6 +66,7 @@ class Lease:
         self._known_loss = REVOKED if granted.get("revoked") else None
         self._stopped_at = math.inf
         self._deadline = _local_deadline(granted, sent)
+        self._warned: set[Cause] = set()  # shared by the leases of a set, which may be thousands
         # None for Client.lock, which releases only when its block ends
         self._release: Callable[[], None] | None = None
 
@@ -140,9 +141,11 @@ class Lease:
         self._known_loss = loss
         self._stopped_at = now()
         self._stopped.set()
-        if loss.cause is Cause.DEADLOCK:  # routine: the victim starts over, or gets DeadlockError
+        # A deadlock is routine: the victim starts over, or gets DeadlockError.
+        if loss.cause is Cause.DEADLOCK or loss.cause in self._warned:
             log(logging.DEBUG, "%s", self._error(loss))
         elif loss.cause is not Cause.FINISHED:
+            self._warned.add(loss.cause)
             log(logging.WARNING, "%s", self._error(loss))
 
     def _update(self, state: Message, sent: float) -> None:

@@ -67,20 +67,19 @@ class Lock:
         arguments = [repr(self.name)] + [f"{key}={value!r}" for key, value in options.items() if value]
         return f"Lock({', '.join(arguments)})"
 
-    def _message(self) -> Message:
-        """Return this lock as a Claim, whose fields an AcquireRequest has too."""
-        message: Message = {
+    def _message(self, no_wait: bool) -> Message:
+        """Return this lock as a Claim, whose fields an AcquireRequest has too. It omits defaults."""
+        fields = {
             "lock": self.name,
-            "mode": "MODE_SHARED" if self.shared else "MODE_EXCLUSIVE",
+            "mode": self.shared and "MODE_SHARED",
             "limit": self.limit,
-            "minHold": duration(self.min_hold),
+            "minHold": self.min_hold and duration(self.min_hold),
             "maxQueue": self.max_queue,
+            "latest": self.latest and str(self.latest),  # a proxy could round a JSON number
+            "once": self.once,
+            "noWait": no_wait,
         }
-        if self.latest:
-            message["latest"] = str(self.latest)  # a proxy could round a JSON number
-        if self.once:
-            message["once"] = self.once
-        return message
+        return {name: value for name, value in fields.items() if value}
 
 
 def check_latest(lock: str, version: object) -> None:

@@ -37,6 +37,7 @@ STOP_TIMEOUT = 5.0  # how long a session waits for the blocks of other threads a
 MAX_KEEPALIVE_INTERVAL = 5.0
 KEEPALIVE_BATCHES = 4  # per interval, for all sessions of a client
 MAX_POLL = 20.0
+MAX_CLEANUPS = 256  # the releases that a session has in progress; thousands would delay keepalives
 CHECK_MOVES_EVERY = 30.0  # whether a waiting job has moved to a lock that its caller holds
 MAX_SLOW_ATTEMPTS = 3  # how many in a row may fail because the service responds too late
 REPORT_WAIT_AFTER = 3.0
@@ -197,6 +198,7 @@ class Session:
         self._mutex = new_mutex()  # guards the following
         self._changed = Flag()  # see _notify
         self._requests: dict[_Request, None] = {}  # an ordered set
+        self._cleanups = 0  # the requests that are cleaning
         self._seq = 0
         self._aborts = 0  # since the session last finished its work
         self._last_keepalive = Result({}, -math.inf)
@@ -251,7 +253,7 @@ class Session:
 
     @scope
     async def _hold(self, wait: Waiter, options: Options, close: bool = False) -> AsyncIterator[dict[str, Lease]]:
-        """Hold locks during a block. With close, a block that ends normally closes the session."""
+        """Hold locks during a block. With close, the session ends with the block."""
         check_can_call()
         deadline = math.inf if options.timeout is None else now() + options.timeout
         job = _Job(current_caller(wait), deadline)
@@ -313,6 +315,10 @@ class Session:
                     response = await self._close(wait)
                     _check_closed(held, response)
                 return
+            except BaseException:
+                if close and len(options.locks) > 1 and self._has_threads():
+                    self._end(CLOSED)  # one request instead of a release for each lock
+                raise
             finally:
                 for request in job.requests.values():
                     request.done = True
@@ -402,7 +408,7 @@ class Session:
 
         # A request with a version must be willing to queue (N13). If it is late, _poll gives up.
         no_wait = now() >= job.deadline and not any(lock.latest for lock in locks)
-        claims = [lock._message() | {"noWait": no_wait} for lock in locks]
+        claims = [lock._message(no_wait) for lock in locks]
         retry: Message = {"sessionId": self.id, "seq": request.seq}
         body = retry | (claims[0] if len(claims) == 1 else {"locks": claims})
         expiries = _Expiries(self._ttl)
@@ -509,6 +515,7 @@ class Session:
         # If the caller was blocked since the grant, keepalives have extended the leases.
         extended = _by_token(self._last_keepalive.response)
         for lease in leases:
+            lease._warned = leases[0]._warned
             state = extended.get((lease.lock, lease.token))
             if state and not lease._is_late():
                 lease._update(state, self._last_keepalive.sent)
@@ -732,8 +739,9 @@ class Session:
                 request.done = True
             else:
                 wake_at = lease._deadline
-        if request.done and not request.cleaning:
+        if request.done and not request.cleaning and self._cleanups < MAX_CLEANUPS:
             request.cleaning = True
+            self._cleanups += 1
             start(self._clean_up, request)
         return wake_at
 
@@ -777,6 +785,7 @@ class Session:
 
     def _forget(self, request: _Request) -> None:
         with self._mutex:
+            self._cleanups -= 1
             if not self._ended:  # otherwise _send_close needs it
                 del self._requests[request]
                 self._notify()
@@ -823,6 +832,7 @@ class Session:
             if leases and all(lease._lost_to(Cause.EXPIRED) for lease in leases):
                 body["expired"] = True  # N7
             unused = [request for request in self._requests if not request.started]
+            calls = self._abandon_calls(unused)
             records = [request.record for request in self._requests if request.record]
         _starting.difference_update(unused)
         for record in records:
@@ -832,14 +842,22 @@ class Session:
         deadline = now() + max(CLEANUP_TIMEOUT, min(self._ttl, self._connect_timeout))
         try:
             # Otherwise a lease that the application never used could leave a minimum hold (N10).
-            for request in unused:
+            for call in calls:
                 with suppress(errors.Error):
-                    await self._transport.call(wait_in_background, request.clean_up_call(), deadline)
+                    await self._transport.call(wait_in_background, call, deadline)
             result = await self._transport.call(wait_in_background, Call("CloseSession", body), deadline)
             return result.response
         except Exception as e:
             log(logging.WARNING, "session %s could not be closed, and will expire: %r", self.id, e)
             return {}
+
+    def _abandon_calls(self, unused: list[_Request]) -> list[Call]:
+        """Return the calls that end the unused requests of a session that has ended."""
+        last_set = {request for request in unused if request.seq == self._seq and len(request.locks) > 1}
+        calls = [request.clean_up_call() for request in unused if request not in last_set]
+        if last_set:  # a cancel releases all the leases of the last acquire (N6)
+            calls.append(Call("CancelAcquire", {"sessionId": self.id, "seq": self._seq}))
+        return calls
 
     def _end(self, loss: Loss) -> None:
         with self._mutex:

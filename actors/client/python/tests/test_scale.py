@@ -171,7 +171,7 @@ def test_no_grant_waits_for_a_poll(server, client, relay, monkeypatch):
     jobs = []
     for i in range(count):
         jobs.append(background(token, relayed, str(i)))
-        while not relay.count(f'"lock":"{i}","noWait":false,"pollTimeout":"20'):
+        while not relay.count(f'"lock":"{i}","pollTimeout":"20'):
             assert not jobs[-1].done()
             time.sleep(0.001)
         if i % 10 == 9:

@@ -117,9 +117,9 @@ def test_options_reach_the_service(sim, client, session, method, options, fields
         result.release()
     else:
         enter(result)
-    defaults = {"mode": "MODE_EXCLUSIVE", "limit": 0, "minHold": "0.000000s", "maxQueue": 0, "noWait": False}
+    defaults = dict.fromkeys(["mode", "limit", "minHold", "maxQueue", "noWait"])
     (body,) = sim.bodies("Acquire")
-    assert {name: body[name] for name in defaults} == defaults | fields
+    assert {name: body.get(name) for name in defaults} == defaults | fields
 
 
 def claims(sim):
@@ -136,12 +136,11 @@ def test_lock_all_takes_each_name_once_in_code_point_order(sim, client):
 def test_each_lock_has_its_own_options(sim, client):
     locks = ["out", Lock("in", shared=True), Lock("db", limit=8, max_queue=2), Lock("cron", min_hold=1)]
     enter(client.lock_all(locks))
-    fields = "lock", "mode", "limit", "minHold", "maxQueue"
-    assert [tuple(claim[name] for name in fields) for claim in claims(sim)] == [
-        ("cron", "MODE_EXCLUSIVE", 0, "1.000000s", 0),
-        ("db", "MODE_SHARED", 8, "0.000000s", 2),
-        ("in", "MODE_SHARED", 0, "0.000000s", 0),
-        ("out", "MODE_EXCLUSIVE", 0, "0.000000s", 0),
+    assert claims(sim) == [
+        {"lock": "cron", "minHold": "1.000000s"},
+        {"lock": "db", "mode": "MODE_SHARED", "limit": 8, "maxQueue": 2},
+        {"lock": "in", "mode": "MODE_SHARED"},
+        {"lock": "out"},
     ]
     pytest.raises(TypeError, client.lock_all, ["a", "b"], limit=3)
 

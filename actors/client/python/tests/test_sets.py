@@ -7,7 +7,7 @@ import time
 
 import pytest
 from harness import LONG_TTL, TIMEOUT, background, eventually
-from simulation import simulated
+from simulation import Late, simulated, status
 
 import lkactor
 from lkactor import Lock
@@ -35,7 +35,7 @@ def test_job_names_its_locks_once_and_reports_the_one_that_it_waits_for(sim, cap
     with sim.client().lock_all(["c", "b", simulated.Lock("a", limit=2)]) as leases:
         assert list(leases) == ["a", "b", "c"]
     first, *polls = sim.bodies("Acquire")
-    assert [(claim["lock"], claim["limit"]) for claim in first["locks"]] == [("a", 2), ("b", 0), ("c", 0)]
+    assert [(claim["lock"], claim.get("limit", 0)) for claim in first["locks"]] == [("a", 2), ("b", 0), ("c", 0)]
     assert {key for poll in polls for key in poll} == {"sessionId", "seq", "pollTimeout"}
     assert {body["seq"] for body in polls} == {1}
     assert caplog.messages[0].startswith("waiting: lock 'c'")
@@ -98,6 +98,34 @@ def test_wide_job_needs_one_acquire(proxy):
     with lkactor.Client(proxy.address, ttl=LONG_TTL).lock_all(wide(1500)) as leases:
         assert list(leases) == wide(1500)
     assert proxy.calls.count("Acquire") == 1
+
+
+def test_wide_job_that_fails_only_closes_its_session(sim):
+    with pytest.raises(KeyError), sim.client().lock_all(wide(1500)):
+        raise KeyError
+    assert (sim.bodies("Release"), sim.bodies("CancelAcquire")) == ([], [])
+    assert len(sim.bodies("CloseSession")) == 1
+
+
+def test_wide_job_that_does_not_start_needs_one_cancellation(sim):
+    leases = [{"lock": name, "token": "1", "remaining": "15s", "revoked": True} for name in wide(100)]
+    sim.script["Acquire"] = [status("GRANTED", leases=leases)]
+    pytest.raises(lkactor.LeaseLostError, enter, sim.client().lock_all(wide(100)))
+    assert (sim.bodies("Release"), sim.bodies("CancelAcquire")) == ([], [{"sessionId": "1", "seq": 1}])
+
+
+def test_session_limits_its_releases_in_progress(sim):
+    sim.always["Release"] = Late(0.1, {"released": True})
+    with sim.client().session() as session:
+        enter(session.lock_all(wide(600)))
+    assert (len(sim.bodies("Release")), len(sim.times("Release"))) == (600, 3)  # in three batches
+
+
+def test_loss_of_a_wide_job_is_one_warning(sim, caplog):
+    with pytest.raises(lkactor.LeaseLostError), sim.client().lock_all(wide(100)) as leases:
+        sim.leases["1"].clear()
+        leases[wide(100)[-1]].lost.wait()
+    assert len(caplog.messages) == 1
 
 
 def test_job_that_can_never_fit_names_the_limit(client):
