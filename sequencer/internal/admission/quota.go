@@ -66,14 +66,13 @@ func (q *Queue) reserve(r *reservation, call *Call) *pb.Error {
 	return nil
 }
 
+// reserveUsage adds delta to what the user has reserved. The caller checks the quota of leases.
 func (q *Queue) reserveUsage(r *reservation, user *account, delta machine.Usage) *pb.Error {
 	reserved := r.usage[user.name].Plus(delta)
 	total := q.machine.Usage(user.name).Plus(reserved)
 	switch {
 	case delta.Sessions > 0 && total.Sessions > user.quota.Sessions:
 		return access.LimitError("sessions", user.quota.Sessions)
-	case delta.Leases > 0 && total.Leases > user.quota.Leases:
-		return access.LimitError("leases", user.quota.Leases)
 	case delta.StoredBytes > 0 && total.StoredBytes > user.quota.StoredBytes:
 		return access.LimitError("stored_bytes", user.quota.StoredBytes)
 	}
@@ -110,9 +109,13 @@ func (q *Queue) reserveAcquire(r *reservation, user *account, req *pb.AcquireReq
 	}
 	growth := claims
 	if reserved.count == 0 {
-		growth = max(claims-session.Remembered, 0) // the session forgets its last set
+		growth -= session.Remembered // the session forgets its last set
 	}
-	if err := q.reserveUsage(r, user, machine.Usage{Leases: growth}); err != nil {
+	// Check even if the usage does not grow, or sets could leave any number of minimum holds.
+	if q.machine.Usage(user.name).Leases+r.usage[user.name].Leases+growth > user.quota.Leases {
+		return access.LimitError("leases", user.quota.Leases)
+	}
+	if err := q.reserveUsage(r, user, machine.Usage{Leases: max(growth, 0)}); err != nil {
 		return err
 	}
 	r.acquires[req.SessionId] = reservedAcquires{count: reserved.count + claims, lastSeq: req.Seq}
