@@ -145,6 +145,7 @@ func (g *Group) add(leases []*Lease) error {
 // Abandon is for work that cannot start after all. It cancels the group's context, and releases
 // every lease without leaving a minimum hold (see [MinHold]) or recording the value of [Once]. It
 // joins the errors, which are as for [Lease.Release]. The job still ends with the work's own error.
+// The minimum holds of leases that the work has already released may be cleared too.
 func (g *Group) Abandon(ctx context.Context) error {
 	// Stop all leases before releasing any. Otherwise a slow release could let another lease
 	// expire, and that lease would be reported as lost.
@@ -153,7 +154,7 @@ func (g *Group) Abandon(ctx context.Context) error {
 }
 
 // abandonAll releases leases without leaving minimum holds, and joins the errors. The leases must be
-// in name order, and include all that are still in use of those that were granted with them.
+// in name order. If they include a lease of a set, they must include all its unreleased leases.
 func (s *Session) abandonAll(ctx context.Context, leases []*Lease) error {
 	var cancelErr error
 	if req := s.cancelLastSet(leases); req != nil {
@@ -164,7 +165,7 @@ func (s *Session) abandonAll(ctx context.Context, leases []*Lease) error {
 	errs := make([]error, len(leases))
 	_ = sendAll(leases, func(l *Lease) error {
 		i, _ := searchLeases(leases, l.Lock())
-		errs[i] = l.release(ctx, true) // only reports the loss of a lease whose set was canceled
+		errs[i] = l.release(ctx, true) // after a cancel, this sends nothing and only reports a loss
 		return nil
 	})
 	return joinLeaseErrors(append(errs, cancelErr))
@@ -183,9 +184,11 @@ func (s *Session) cancelLastSet(leases []*Lease) *pb.Request {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	set := slices.DeleteFunc(slices.Clone(leases), func(l *Lease) bool { return l.seq != s.seq || l.released })
+	// Only a release can report an expiry (N7), but leaving no minimum hold matters more.
+	hasMinHold := slices.ContainsFunc(set, func(l *Lease) bool { return l.minHold })
 	for _, l := range set {
 		l.checkExpiry()
-		if l.kept || l.timedOut { // only a release can report an expiry (N7)
+		if l.kept || l.timedOut && !hasMinHold {
 			return nil
 		}
 	}

@@ -72,6 +72,18 @@ func TestWideJobIsAbandonedWithOneRequest(t *testing.T) {
 	})
 }
 
+func TestExpiredSetWithMinimumHoldsIsAbandonedWithOneRequest(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
+		_ = run(t.Context(), spy.client, claims("A B", client.MinHold(time.Hour)), func(_ context.Context, g *client.Group) error {
+			g.Lease("A").Expire()
+			wantError(t, g.Abandon(t.Context()), client.ErrLeaseLost)
+			return nil
+		})
+		spy.wantSent(t, "cancel_acquire", "[0s]")
+		spy.wantSent(t, "release", "[]")
+	})
+}
+
 func TestSetIsAbandonedWhileItsSessionWaitsForAnotherLock(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		acquire(t, open(t, c, "other"), "Z")
