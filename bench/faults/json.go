@@ -54,11 +54,8 @@ type response struct {
 	Value     string
 	Lease     jsonLease
 	Leases    []jsonLease
-	Lock      struct {
-		LastToken   int64 `json:",string"`
-		HolderCount uint32
-	}
-	sent time.Time // when the request was sent
+	Lock      json.RawMessage // an object for GetLock, and a name for Acquire
+	sent      time.Time       // when the request was sent
 }
 
 type jsonLease struct {
@@ -134,7 +131,15 @@ func (c *jsonClient) Read(ctx context.Context, lock, key string) (string, bool, 
 
 func (c *jsonClient) GetLock(ctx context.Context, lock string) (*pb.Lock, error) {
 	r, err := c.attempt(ctx, "GetLock", object{"lock": lock})
-	return &pb.Lock{LastToken: r.Lock.LastToken, HolderCount: r.Lock.HolderCount}, err
+	if err != nil {
+		return nil, err
+	}
+	var state struct {
+		LastToken   int64 `json:",string"`
+		HolderCount uint32
+	}
+	err = json.Unmarshal(r.Lock, &state)
+	return &pb.Lock{LastToken: state.LastToken, HolderCount: state.HolderCount}, err
 }
 
 // start is a [harness.Starter]. If it fails, it leaves the session to expire.
