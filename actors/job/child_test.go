@@ -244,7 +244,7 @@ func TestFailureOfActorCancelsGroupFirst(t *testing.T) {
 					panic("bug")
 				case *actor.Stopping:
 					wantError(t, g.Context().Err(), context.Canceled)
-					time.Sleep(time.Minute)
+					time.Sleep(slowStop)
 				}
 			})
 		}
@@ -257,9 +257,9 @@ func TestFailureOfActorCancelsGroupFirst(t *testing.T) {
 func TestStopEndsActorThatPanicsWhileStopping(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
-		pid := p.run(actorTask(leavesBehind(time.Minute)))
+		pid := p.run(actorTask(leavesBehind(slowStop)))
 		h.System.Root.Stop(pid)
-		time.Sleep(time.Minute - time.Second)
+		time.Sleep(slowStop - time.Second)
 		h.wantLock("L", "a")
 		wantEqual(t, "result", fmt.Sprint(p.result()), "panic: bug")
 		h.wantLock("L", "")
@@ -519,10 +519,10 @@ func TestVictimActorThatPanicsDoesNotStartOver(t *testing.T) {
 func TestSiblingRestartWaitsForActor(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
-		slow := on[*actor.Stopping](func(actor.Context) { time.Sleep(time.Minute) })
+		slow := on[*actor.Stopping](func(actor.Context) { time.Sleep(slowStop) })
 		pid := p.run(actorTask(actor.PropsFromFunc(slow)))
 		h.restart(pid)
-		time.Sleep(time.Minute - time.Second)
+		time.Sleep(slowStop - time.Second)
 		wantEqual(t, "token while the actor stops", h.lock("L").Holders[0].Lease.Token, 1)
 		time.Sleep(time.Second)
 		wantEqual(t, "token after that", h.lock("L").Holders[0].Lease.Token, 2)
@@ -535,7 +535,7 @@ func TestSiblingRestartWaitsForActor(t *testing.T) {
 func TestLocksPassOnSoonAfterALeftoverHasStopped(t *testing.T) {
 	for cleanup, delay := range map[time.Duration]time.Duration{
 		5 * time.Millisecond: 5 * time.Millisecond,
-		time.Minute:          100 * time.Millisecond,
+		slowStop:             100 * time.Millisecond,
 	} {
 		inBubble(t, func(t *testing.T, h *harness) {
 			p := h.newParent()
@@ -549,6 +549,10 @@ func TestLocksPassOnSoonAfterALeftoverHasStopped(t *testing.T) {
 		})
 	}
 }
+
+// slowStop is longer than a TTL and than a router waits for its routees. A job sweeps ten times per
+// second meanwhile, which is slow under the race detector.
+const slowStop = 20 * time.Second
 
 // leavesBehind returns an actor that fails to stop its child, which needs the given time to stop.
 func leavesBehind(cleanup time.Duration) *actor.Props {
@@ -627,7 +631,7 @@ func TestActorCanUseItsChildDuringASlowStop(t *testing.T) {
 				case *actor.Started:
 					ctx.SpawnPrefix(actor.PropsFromFunc(idle), "writers/")
 				case *actor.Stopping:
-					time.Sleep(time.Minute)
+					time.Sleep(slowStop)
 					flushed = ctx.RequestFuture(ctx.Children()[0], &actor.Touch{}, time.Second).Wait()
 				}
 			})

@@ -68,7 +68,7 @@ func TestJobLogsWhatNoParentWouldLearn(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, h *harness) {
 				system, log := newLoggingSystem()
-				task := actorTask(leavesBehind(time.Minute))
+				task := actorTask(leavesBehind(slowStop))
 				if test.work != nil {
 					task.Actor = nil
 					task.Func = func(_ context.Context, g *client.Group) error { return test.work(h, g) }
