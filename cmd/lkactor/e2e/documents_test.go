@@ -302,7 +302,7 @@ func TestCurlGuide(t *testing.T) {
 	t.Parallel()
 	sh := newShell(t)
 	blocks := shellBlocks(sh, "docs/guides/curl.md")
-	wantBlocks(t, blocks, 11, 0)
+	wantBlocks(t, blocks, 13, 0)
 	runBlocks(sh, blocks[:1])
 
 	// The blocks share variables and functions, so they run as one script.

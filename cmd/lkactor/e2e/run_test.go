@@ -44,10 +44,12 @@ func TestExclusiveLockNextToASemaphoreExcludes(t *testing.T) {
 	second := sh.waiter("second", "--lock tenant/a"+common)
 	sh.run("lkactor locks tenant/a", 0, `^LOCK.*\n.*held +exclusive .*\n.*waiting +exclusive +second .*\n$`)
 
-	// The waiter holds its slot, so the job of another tenant gets the last one.
-	other := sh.holder("--lock tenant/b" + common)
-	sh.run("lkactor run --wait 0s --lock tenant/c"+common+" -- true", 75, `"fleet" is locked`)
-	other.finish(0, `"fleet","token":"3","slot":2`)
+	// The waiter occupies no slot, so two other tenants get the rest.
+	b := sh.holder("--lock tenant/b" + common)
+	c := sh.holder("--lock tenant/c" + common)
+	sh.run("lkactor run --wait 0s --lock tenant/d"+common+" -- true", 75, `"fleet" is locked`)
+	b.finish(0, `"fleet","token":"2","slot":1`)
+	c.finish(0, `"fleet","token":"3","slot":2`)
 	first.finish(0, `{"lock":"tenant/a","token":"1"}`)
 	second.finish(0, `{"lock":"tenant/a","token":"2"}`)
 }
