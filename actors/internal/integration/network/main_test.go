@@ -53,8 +53,9 @@ func runTests(m *testing.M) error {
 		return fmt.Errorf("go build: %w\n%s", err, out)
 	}
 
-	// The tests mostly wait, so all of them can run at once.
-	_ = flag.Set("test.parallel", "16")
+	// The tests mostly wait, so several can share a core. With more than this on two slow cores, a
+	// member takes seconds to start, and jobs lose their leases.
+	_ = flag.Set("test.parallel", "8")
 	if code := m.Run(); code != 0 {
 		return fmt.Errorf("exit code %d", code)
 	}
