@@ -201,7 +201,7 @@ func TestLoggerAndMeter(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, want := range []string{
-			"sessions limit of 2",
+			"sessions quota of 2",
 			`cycle="b waits for a on L, a waits for b on M" session=b`,
 			`"revoked a lease" lock=L token=1 force=true`,
 			"engine stopped",

@@ -65,6 +65,11 @@ func (s *script) run(number int, line string) {
 		if err != nil {
 			s.t.Fatal(err)
 		}
+		// A timer that wakes the actor would race with the lines that have used its state or s.out
+		// directly. A message orders them.
+		if _, err := s.Stats(); err != nil {
+			s.t.Fatal(err)
+		}
 		time.Sleep(d)
 	case "lead":
 		s.lead()
@@ -113,6 +118,9 @@ func describeResponse(resp *pb.Response) string {
 	switch r := resp.Result.(type) {
 	case *pb.Response_Error:
 		line := fmt.Sprint(r.Error.Reason, " ", r.Error.Field)
+		if r.Error.QuotaFull {
+			line += " full"
+		}
 		return strings.Join(strings.Fields(line), " ")
 	case *pb.Response_Acquire:
 		out := strings.TrimPrefix(r.Acquire.Status.String(), "ACQUIRE_STATUS_")

@@ -107,6 +107,17 @@ func LimitError(name string, value any) *pb.Error {
 	return err
 }
 
+// QuotaFullError returns the error for a request that would fit into the named quota, if the user's
+// other sessions did not fill it.
+func QuotaFullError(name string, value int) *pb.Error {
+	err := pb.Errorf(pb.Reason_REASON_LIMIT_EXCEEDED, "the user's other jobs fill the %[1]s quota of %[2]d; "+
+		"to allow more, raise quota.%[1]s in the server's auth file, or in Config.Quota of an embedded engine",
+		name, value)
+	err.Field = name
+	err.QuotaFull = true
+	return err
+}
+
 // OverloadError is like [LimitError] for a limit on concurrent work. It tells the client to retry.
 func OverloadError(name string, value any) *pb.Error {
 	err := LimitError(name, value)

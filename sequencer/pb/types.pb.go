@@ -1918,7 +1918,10 @@ type Error struct {
 	Transient bool `protobuf:"varint,5,opt,name=transient,proto3" json:"transient,omitempty"`
 	// For REASON_NOT_LOGGED: the service is overloaded. Wait at least this long before a retry, and
 	// keep the connection, because dialing another member adds to the load.
-	RetryAfter    *durationpb.Duration `protobuf:"bytes,6,opt,name=retry_after,json=retryAfter,proto3" json:"retry_after,omitempty"`
+	RetryAfter *durationpb.Duration `protobuf:"bytes,6,opt,name=retry_after,json=retryAfter,proto3" json:"retry_after,omitempty"`
+	// For REASON_LIMIT_EXCEEDED: the user's other sessions fill the quota of sessions or leases, so the
+	// same request can succeed once some of them have ended. That can take as long as their work.
+	QuotaFull     bool `protobuf:"varint,7,opt,name=quota_full,json=quotaFull,proto3" json:"quota_full,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1993,6 +1996,13 @@ func (x *Error) GetRetryAfter() *durationpb.Duration {
 		return x.RetryAfter
 	}
 	return nil
+}
+
+func (x *Error) GetQuotaFull() bool {
+	if x != nil {
+		return x.QuotaFull
+	}
+	return false
 }
 
 var File_lkactor_v1_types_proto protoreflect.FileDescriptor
@@ -2142,7 +2152,7 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\x06length\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x06length\x12\x17\n" +
 	"\agave_up\x18\x04 \x01(\bR\x06gaveUp\x12+\n" +
 	"\aoutages\x18\x05 \x03(\v2\x11.lkactor.v1.EventR\aoutages\x126\n" +
-	"\tlease_ttl\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\bleaseTtl\"\xd5\x01\n" +
+	"\tlease_ttl\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\bleaseTtl\"\xf4\x01\n" +
 	"\x05Error\x12*\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x12.lkactor.v1.ReasonR\x06reason\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x14\n" +
@@ -2150,7 +2160,9 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\x06leader\x18\x04 \x01(\tR\x06leader\x12\x1c\n" +
 	"\ttransient\x18\x05 \x01(\bR\ttransient\x12:\n" +
 	"\vretry_after\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\n" +
-	"retryAfter*A\n" +
+	"retryAfter\x12\x1d\n" +
+	"\n" +
+	"quota_full\x18\a \x01(\bR\tquotaFull*A\n" +
 	"\x04Mode\x12\x14\n" +
 	"\x10MODE_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eMODE_EXCLUSIVE\x10\x01\x12\x0f\n" +

@@ -72,7 +72,7 @@ func (q *Queue) reserveUsage(r *reservation, user *account, delta machine.Usage)
 	total := q.machine.Usage(user.name).Plus(reserved)
 	switch {
 	case delta.Sessions > 0 && total.Sessions > user.quota.Sessions:
-		return access.LimitError("sessions", user.quota.Sessions)
+		return access.QuotaFullError("sessions", user.quota.Sessions)
 	case delta.StoredBytes > 0 && total.StoredBytes > user.quota.StoredBytes:
 		return access.LimitError("stored_bytes", user.quota.StoredBytes)
 	}
@@ -96,8 +96,12 @@ func (q *Queue) reserveAcquire(r *reservation, user *account, req *pb.AcquireReq
 	}
 
 	// The session's queued request may be granted first, so its locks count too.
-	if session.Leases+session.Awaited+reserved.count+claims > user.quota.LeasesPerSession {
+	own := session.Leases + session.Awaited + reserved.count + claims
+	if own > user.quota.LeasesPerSession {
 		return access.LimitError("leases_per_session", user.quota.LeasesPerSession)
+	}
+	if own > user.quota.Leases {
+		return access.LimitError("leases", user.quota.Leases)
 	}
 	for claim := range request.Claims(req) {
 		if claim.GetMinHold().AsDuration() > user.quota.MaxTTL {
@@ -113,7 +117,7 @@ func (q *Queue) reserveAcquire(r *reservation, user *account, req *pb.AcquireReq
 	}
 	// Check even if the usage does not grow, or sets could leave any number of minimum holds.
 	if q.machine.Usage(user.name).Leases+r.usage[user.name].Leases+growth > user.quota.Leases {
-		return access.LimitError("leases", user.quota.Leases)
+		return access.QuotaFullError("leases", user.quota.Leases)
 	}
 	if err := q.reserveUsage(r, user, machine.Usage{Leases: max(growth, 0)}); err != nil {
 		return err
