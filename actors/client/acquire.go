@@ -49,7 +49,7 @@ func (s *Session) acquireOne(
 	w := s.client.newWait(s.name, s.ttl)
 	leases, err := acquire(ctx, &acquisition{claims: []Claim{c}, wait: w})
 	if err != nil {
-		return nil, w.blame(err)
+		return nil, w.annotate(err)
 	}
 	w.succeeded(leases)
 	return leases[0], nil
@@ -59,7 +59,7 @@ func (s *Session) acquireOne(
 type acquisition struct {
 	claims []Claim // at least one, in name order
 	wait   *wait
-	// onQueue, if not nil, is called when a poll finds the request in another queue than before.
+	// onQueue, if not nil, is called whenever a poll finds the request in a queue.
 	onQueue func(lock string)
 	// prompt makes the first poll return at once, so that onQueue is called without delay.
 	prompt bool
@@ -118,9 +118,9 @@ func (a *acquisition) queued(resp *pb.AcquireResponse) {
 	if lock := a.lockOf(resp); lock != a.queuedAt {
 		a.leaveQueue(nil)
 		a.queuedAt = lock
-		if a.onQueue != nil {
-			a.onQueue(lock)
-		}
+	}
+	if a.onQueue != nil {
+		a.onQueue(a.queuedAt)
 	}
 	a.wait.queued(a.claim(a.queuedAt), resp)
 }

@@ -4,7 +4,10 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
+	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -77,7 +80,7 @@ func TestBacklogCostsABoundedNumberOfRequests(t *testing.T) {
 			check(t, holder.Close())
 			await(nil)
 			wantAtMost(t, "requests until all jobs have run", int(requests.Load()), 5*backlogJobs)
-			wantEqual(t, "locks that the backlog remembers", c.NumLines(), 0)
+			wantEqual(t, "locks that the backlog remembers", c.NumBacklogLocks(), 0)
 		})
 	}
 }
@@ -114,7 +117,7 @@ func TestJobsKeepTheirOutcomesDuringABacklog(t *testing.T) {
 		check(t, c.Close())
 		await(client.ErrClosed)
 		wantEqual(t, "sessions after Close", countSessions(t, engine.Client()), 1)
-		wantEqual(t, "locks that the backlog remembers", c.NumLines(), 0)
+		wantEqual(t, "locks that the backlog remembers", c.NumBacklogLocks(), 0)
 	})
 }
 
@@ -131,7 +134,8 @@ func TestJobInTheProcessTellsAnOutageFromABusyLock(t *testing.T) {
 		}))
 		defer c.Close()
 		startBacklog(t, func() *client.Client { return c }, func(int) string { return "L" })
-		wait := func() error { return run(timeout(t, 16*time.Second), c, claims("L"), noWork) }
+		// A poll may return 5 s into the outage, and counts as current for 15 s.
+		wait := func() error { return run(timeout(t, 21*time.Second), c, claims("L"), noWork) }
 		wantError(t, wait(), client.ErrLocked)
 		down.Store(true)
 		wantOtherError(t, wait(), client.ErrLocked)
@@ -181,11 +185,148 @@ func TestClientsOfAnEngineShareTheirBacklogAndTheirLog(t *testing.T) {
 		acquire(t, open(t, holder, "holder"), "L")
 		await := startBacklog(t, engine.Client, func(int) string { return "L" })
 		time.Sleep(4 * time.Second)
-		wantEqual(t, "sessions", countSessions(t, holder), 1+1024)
+		wantEqual(t, "sessions", countSessions(t, holder), 1+768)
 		check(t, holder.Close()) // the other clients stay open
 		await(nil)
 
 		wantEqual(t, "lines about the backlog", strings.Count(log.String(), "wait in this process"), 1)
 		wantAtMost(t, "lines", strings.Count(log.String(), "\n"), 100)
+	})
+}
+
+// slowClient returns a client whose requests take a random time of up to 20 ms to arrive.
+func slowClient(t *testing.T, engine *actors.Engine) *client.Client {
+	return intercept(t, engine, func(_ *pb.Request, forward func() *pb.Response) *pb.Response {
+		time.Sleep(1 + rand.N(20*time.Millisecond))
+		return forward()
+	})
+}
+
+// startInOrder starts n jobs for a lock, one every millisecond. It returns a function that waits for
+// them, and checks that they have run in that order.
+func startInOrder(t *testing.T, c *client.Client, lock string, n int) (await func()) {
+	ran := make(chan int, n)
+	var jobs sync.WaitGroup
+	for i := range n {
+		jobs.Go(func() {
+			wantError(t, run(t.Context(), c, claims(lock), func(context.Context, *client.Group) error {
+				ran <- i
+				return nil
+			}), nil)
+		})
+		time.Sleep(time.Millisecond)
+	}
+	return func() {
+		t.Helper()
+		jobs.Wait()
+		for i := range len(ran) {
+			wantEqual(t, "the next job", <-ran, i)
+		}
+	}
+}
+
+func TestJobsForOneLockRunInTheirOrderOfArrival(t *testing.T) {
+	for name, test := range map[string]struct{ jobs, others int }{
+		"few":                      {jobs: 50},
+		"more than are let in":     {jobs: 900},
+		"beside another's backlog": {jobs: 50, others: 1600},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, engine *actors.Engine, direct *client.Client) {
+				c := slowClient(t, engine)
+				holder := open(t, direct, "holder")
+				acquire(t, holder, "account")
+				for i := range test.others {
+					acquire(t, holder, fmt.Sprint(i))
+					startRun(t.Context(), c, client.Job{Locks: claims(fmt.Sprint(i))})
+				}
+				await := startInOrder(t, c, "account", test.jobs)
+				time.Sleep(time.Duration(test.jobs) * 20 * time.Millisecond)
+				check(t, holder.Close())
+				await()
+			})
+		})
+	}
+}
+
+func TestJobThatStartsOverKeepsItsAge(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, direct *client.Client) {
+		holder := open(t, direct, "holder")
+		acquire(t, holder, "L")
+		c := slowClient(t, engine)
+		result := startRun(t.Context(), c, client.Job{Name: "oldest", Locks: claims("L")})
+		time.Sleep(time.Second)
+		const younger = 100 // they need about two seconds to reach the service
+		for range younger {
+			startRun(t.Context(), c, client.Job{Locks: claims("L")})
+		}
+		oldest := func() (id string, position int) {
+			lock, err := direct.GetLock(t.Context(), "L")
+			check(t, err)
+			position = slices.IndexFunc(lock.Waiters, func(w *pb.Waiter) bool { return w.Session.Name == "oldest" })
+			if position < 0 {
+				t.Fatal("the job is not among the first waiters")
+			}
+			return lock.Waiters[position].Session.Id, position
+		}
+		id, _ := oldest()
+		_, err := direct.Do(t.Context(), &pb.Request{Op: &pb.Request_CloseSession{
+			CloseSession: &pb.CloseSessionRequest{SessionId: id},
+		}})
+		check(t, err)
+		time.Sleep(5 * time.Second)
+		_, position := oldest()
+		wantAtMost(t, "its position", position, younger/2)
+		check(t, holder.Close())
+		check(t, <-result)
+	})
+}
+
+func TestJobsThatTimeOutTogetherLeaveNothingBehind(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		holder := open(t, c, "holder")
+		acquire(t, holder, "L")
+		// Each job that gives up admits another, whose own time is up at the same instant.
+		var results []<-chan error
+		for range 1200 {
+			results = append(results, startRun(t.Context(), c, client.Job{Locks: claims("L"), Wait: time.Second}))
+		}
+		for _, result := range results {
+			wantError(t, <-result, client.ErrLocked)
+		}
+		wantEqual(t, "locks that the backlog remembers", c.NumBacklogLocks(), 0)
+		check(t, holder.Close())
+		check(t, run(t.Context(), c, claims("L"), noWork))
+	})
+}
+
+func TestJobsUnderALeaderLockGetTheBacklog(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		holder := open(t, c, "holder")
+		acquire(t, holder, "table")
+		g, finish := startWork(t, c, client.Lock("leader"), client.Lock("config", client.Shared()))
+		var results []<-chan error
+		start := func(ctx context.Context, locks ...client.Claim) {
+			for range 900 {
+				results = append(results, startRun(ctx, c, client.Job{Locks: locks}))
+			}
+			synctest.Wait()
+		}
+		start(g.Context(), client.Lock("table"))
+		wantEqual(t, "sessions", countSessions(t, c), 2+768)
+
+		// Older jobs wait for the leader's locks, and must not keep its own jobs from learning that.
+		start(t.Context(), client.Lock("leader"))
+		start(t.Context(), client.Lock("config"))
+		for _, locks := range [][]client.Claim{claims("leader"), claims("leader table"), claims("config", client.Shared())} {
+			job := client.Job{Locks: locks, Wait: time.Second}
+			wantError(t, <-startRun(g.Context(), c, job), client.ErrAlreadyHeld)
+		}
+
+		check(t, holder.Close())
+		for _, result := range results[:900] {
+			check(t, <-result)
+		}
+		check(t, finish())
 	})
 }

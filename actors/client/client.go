@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client/transport"
+	"github.com/leasekeeper/lkactor/actors/internal/backlog"
 	"github.com/leasekeeper/lkactor/actors/internal/throttle"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -50,7 +51,7 @@ const (
 // limits keep thousands of jobs from overwhelming the service or the log. Copies share their state.
 type limits struct {
 	log     *slog.Logger
-	backlog *backlog
+	backlog *backlog.Backlog
 	// keepAlives is a semaphore that limits the keepalives in progress. When the service falls
 	// behind, further sessions wait here in order, instead of timing out in a queue and retrying.
 	keepAlives chan struct{}
@@ -63,7 +64,7 @@ func newLimits(log *slog.Logger) limits {
 	}
 	return limits{
 		log:        throttle.Logger(log, throttle.Config{Burst: logBurst, Interval: logInterval}),
-		backlog:    newBacklog(),
+		backlog:    backlog.New(),
 		keepAlives: make(chan struct{}, maxKeepAlives),
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client/transport"
+	"github.com/leasekeeper/lkactor/actors/internal/backlog"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -53,7 +54,8 @@ var (
 	// ErrInvalidArgument means that a request or Config is malformed. Nothing has changed.
 	ErrInvalidArgument = transport.ErrInvalidArgument
 	// ErrLimitExceeded means that a request would exceed a limit of the service. If the limit is on
-	// concurrent work, the client first retries until the caller's context is done.
+	// concurrent work, the client first retries until the caller's context is done. A job also waits
+	// for the quotas of sessions and leases; see [Client.Run].
 	ErrLimitExceeded = transport.ErrLimitExceeded
 	// ErrPermissionDenied means that authentication of the client or server failed, or that the
 	// user is not allowed to make the request. Once Dial has succeeded, a call that fails
@@ -69,6 +71,16 @@ var (
 	errDetached       = fmt.Errorf("session detached: %w", context.Canceled)
 	errReleased       = fmt.Errorf("lease released: %w", context.Canceled)
 )
+
+// fullQuota returns the rejection in err if it says that other sessions fill a quota, and otherwise
+// nil.
+func fullQuota(err error) error {
+	detail, _ := errors.AsType[*pb.Error](err)
+	if !detail.GetQuotaFull() || errors.Is(err, backlog.ErrStalled) {
+		return nil
+	}
+	return transport.Rejection(detail)
+}
 
 // An AcquireError describes a failed acquire.
 type AcquireError struct {

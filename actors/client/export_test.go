@@ -26,9 +26,5 @@ func (c *Client) NumSessions() int {
 // NextExtension returns a channel that is closed when the deadline of l next moves.
 func NextExtension(l *Lease) <-chan struct{} { return l.nextExtensionIfBelow(math.MaxInt64) }
 
-// NumLines returns how many locks the client's backlog keeps in memory.
-func (c *Client) NumLines() int {
-	c.backlog.mu.Lock()
-	defer c.backlog.mu.Unlock()
-	return len(c.backlog.lines)
-}
+// NumBacklogLocks returns how many locks the client's backlog keeps in memory.
+func (c *Client) NumBacklogLocks() int { return c.backlog.NumLocks() }

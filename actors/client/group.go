@@ -32,7 +32,7 @@ type Group struct {
 }
 
 func (s *Session) newGroup(parent context.Context) *Group {
-	ctx, cancel := context.WithCancelCause(withEnclosingSession(parent, s.id))
+	ctx, cancel := context.WithCancelCause(withEnclosingSession(parent, s))
 	return &Group{session: s, ctx: ctx, cancel: cancel}
 }
 

@@ -33,6 +33,10 @@ type Job struct {
 	// Logger receives the warnings about the job that no error reports, such as its tenth deadlock in
 	// a row. The default is the client's logger.
 	Logger *slog.Logger
+
+	// OnQuota is called with the service's error whenever that refuses the job because a quota is
+	// full, and the job then waits. It runs on the goroutine of Run, and must return promptly.
+	OnQuota func(error)
 }
 
 // A Result describes how a job went. It is valid whether or not the job failed.
@@ -67,6 +71,10 @@ type Result struct {
 // Before the work begins, Run also starts over after a deadlock, or if its session or a lease
 // expires.
 //
+// Jobs of one client that ask only for the same exclusive lock run in the order of their calls,
+// unless they have [NoWait], [MaxQueue] or [Latest]. If the user's other jobs fill the quota of
+// sessions or leases, a job waits for room, oldest first, unless it has NoWait.
+//
 // If the work has started, Run returns its error, which is joined with [ErrLeaseLost] if the work
 // may have been unprotected. The error matches [ErrNotRecorded] if [Once] could not record a
 // success, and [ErrDeadlock] if a victim could not begin again.
@@ -80,7 +88,9 @@ type Result struct {
 //   - [ErrReplaced] if a higher version of [Latest] is waiting or has had the lock;
 //   - [ErrRevoked] if an operator stopped the job;
 //   - [ErrAlreadyHeld] if ctx is that of another job's work, and that job holds the lock;
-//   - [ErrLimitExceeded] if the locks exceed a limit of the service, which the error names;
+//   - [ErrLimitExceeded] if the locks exceed a limit of the service, or if a quota was still full
+//     when the wait ended. A call inside another job's work ends that wait once no job of the client
+//     has begun or ended for a minute. The error names the limit;
 //   - [ErrInvalidArgument], [ErrClosed] or a rejection by the service, as for any call.
 //
 // If ctx carries an OpenTelemetry span, Run adds a child span named "lkactor.wait", which lasts
@@ -89,7 +99,7 @@ type Result struct {
 // Each call has its own session, so the service cannot detect a deadlock between nested calls. Name
 // all locks in one job instead, or use [Group.Acquire].
 func (c *Client) Run(ctx context.Context, job Job, work func(context.Context, *Group) error) (Result, error) {
-	r, err := newRunner(c, job, work)
+	r, err := newRunner(ctx, c, job, work)
 	if err != nil {
 		return Result{}, err
 	}

@@ -169,7 +169,6 @@ func (s *Session) sendKeepAlive() {
 		return
 	}
 	s.keepAliveSucceeded(r.Sent)
-	s.client.backlog.noteResponse()
 	s.reconcile(r.GetKeepAlive(), r.Sent)
 	s.scheduleKeepAlive(s.untilKeepAlive(r.Sent))
 }

@@ -12,32 +12,48 @@ import (
 // A job that waits for a lock which its own caller holds waits forever. The service sees two
 // sessions and no deadlock, so the client has to notice.
 
-// enclosingKey is the context key of the IDs of the sessions under whose leases the caller works.
+// enclosingKey is the context key of the sessions under whose leases the caller works.
 type enclosingKey struct{}
 
-func withEnclosingSession(ctx context.Context, id string) context.Context {
-	ids, _ := ctx.Value(enclosingKey{}).([]string)
-	if slices.Contains(ids, id) {
-		return ctx
-	}
-	// Other contexts share ids, so Clip makes append copy it.
-	ids = append(slices.Clip(ids), id)
-	return context.WithValue(ctx, enclosingKey{}, ids)
+func sessionsIn(ctx context.Context) []*Session {
+	sessions, _ := ctx.Value(enclosingKey{}).([]*Session)
+	return sessions
 }
 
-// isNested reports whether ctx belongs to work under a lease.
-func isNested(ctx context.Context) bool { return ctx.Value(enclosingKey{}) != nil }
+func withEnclosingSession(ctx context.Context, s *Session) context.Context {
+	sessions := sessionsIn(ctx)
+	if slices.Contains(sessions, s) {
+		return ctx
+	}
+	// Other contexts share the slice, so Clip makes append copy it.
+	sessions = append(slices.Clip(sessions), s)
+	return context.WithValue(ctx, enclosingKey{}, sessions)
+}
 
 // enclosingSessions returns the IDs of the other sessions that wait for the caller.
 func (s *Session) enclosingSessions(ctx context.Context) []string {
 	ids := slices.Clip(s.client.parents)
-	inContext, _ := ctx.Value(enclosingKey{}).([]string)
-	for _, id := range inContext {
-		if id != s.id {
-			ids = append(ids, id)
+	for _, other := range sessionsIn(ctx) {
+		if other != s {
+			ids = append(ids, other.id)
 		}
 	}
 	return ids
+}
+
+// enclosingMode returns the mode in which a session of ctx holds lock, or zero if none does.
+func enclosingMode(ctx context.Context, lock string) pb.Mode {
+	for _, s := range sessionsIn(ctx) {
+		if mode := s.heldMode(lock); mode != pb.Mode_MODE_UNSPECIFIED {
+			return mode
+		}
+	}
+	return pb.Mode_MODE_UNSPECIFIED
+}
+
+// canJoin reports whether c can be granted beside a lease with the given mode.
+func (c Claim) canJoin(held pb.Mode) bool {
+	return c.shared && c.limit != 1 && held == pb.Mode_MODE_SHARED
 }
 
 // checkNotNested returns an error that matches ErrAlreadyHeld if a would wait for one of the
@@ -79,8 +95,7 @@ func (c *Client) findConflict(ctx context.Context, id string, a *acquisition) (*
 	session, err := c.getEnclosing(ctx, id)
 	for _, l := range session.GetLeases() {
 		claim := a.claim(l.Lock)
-		compatible := claim.shared && claim.limit != 1 && l.Mode == pb.Mode_MODE_SHARED
-		if claim.lock != "" && !compatible {
+		if claim.lock != "" && !claim.canJoin(l.Mode) {
 			return &pb.AcquireResponse{
 				Status:      pb.AcquireStatus_ACQUIRE_STATUS_LOCKED,
 				Lock:        l.Lock,
@@ -143,10 +158,10 @@ func (c *Client) getEnclosing(ctx context.Context, id string) (*pb.Session, erro
 // leaseParent returns the parent of the context of a lease or group that is acquired with ctx. It
 // has only the enclosing sessions of ctx, and this one.
 func (s *Session) leaseParent(ctx context.Context) context.Context {
-	ids, ok := ctx.Value(enclosingKey{}).([]string)
-	if !ok {
+	sessions := sessionsIn(ctx)
+	if sessions == nil {
 		return s.base
 	}
-	parent := context.WithValue(context.Background(), enclosingKey{}, ids)
-	return withEnclosingSession(parent, s.id)
+	parent := context.WithValue(context.Background(), enclosingKey{}, sessions)
+	return withEnclosingSession(parent, s)
 }

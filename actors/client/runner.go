@@ -10,7 +10,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/internal/backlog"
 	"github.com/leasekeeper/lkactor/actors/internal/timing"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 const (
@@ -27,11 +29,11 @@ const (
 
 // A runner is the state of one call of [Client.Run]:
 //
-//	    ┌── victim, or expired ──┐
-//	    ▼                        │
-//	─▶ open a session ─▶ acquire the locks ─▶ work ─▶ record Once ─▶ close the session
-//	    ▲  (unless it has one)                 │
-//	    └───────────────── victim ─────────────┘
+//	    ┌── victim, expired, or a full quota ──┐
+//	    ▼                                      │
+//	─▶ backlog ─▶ open a session ─▶ acquire the locks ─▶ work ─▶ record Once ─▶ close the session
+//	    ▲  (unless it has a session)                      │
+//	    └─────────────────────── victim ──────────────────┘
 //
 // A victim keeps its session and so its age, which means that newer jobs cannot starve it.
 type runner struct {
@@ -39,13 +41,14 @@ type runner struct {
 	job    Job // with its defaults, and its locks in name order
 	work   func(context.Context, *Group) error
 
-	ticket  ticket
-	session *Session // nil until the first one is open
+	place   *backlog.Job
+	urgent  bool     // it never waits, not even for a quota
+	session *Session // nil until the first one is open, and while the job waits for a quota
 	aborts  int
 	result  Result
 }
 
-func newRunner(c *Client, job Job, work func(context.Context, *Group) error) (*runner, error) {
+func newRunner(ctx context.Context, c *Client, job Job, work func(context.Context, *Group) error) (*runner, error) {
 	locks, err := inNameOrder(job.Locks)
 	if err != nil {
 		return nil, err
@@ -53,11 +56,46 @@ func newRunner(c *Client, job Job, work func(context.Context, *Group) error) (*r
 	job.Locks = locks
 	job.Name = cmp.Or(job.Name, filepath.Base(os.Args[0]))
 	job.Logger = cmp.Or(job.Logger, c.log)
-	return &runner{client: c, job: job, work: work, ticket: c.backlog.newTicket()}, nil
+	spec := c.backlogSpec(ctx, &job)
+	return &runner{client: c, job: job, work: work, place: c.backlog.NewJob(spec), urgent: spec.Urgent}, nil
+}
+
+// backlogSpec returns how the backlog is to treat a job that runs with ctx.
+func (c *Client) backlogSpec(ctx context.Context, job *Job) backlog.Spec {
+	spec := backlog.Spec{Depth: len(c.parents) + len(sessionsIn(ctx)), Logger: job.Logger}
+	if len(job.Locks) == 0 {
+		return spec
+	}
+	// Counting the request at a pool would hold back jobs that could run while that is idle.
+	spec.First = firstLock(job.Locks)
+
+	needsQueue := false // an option acts on the service's queue
+	for _, claim := range job.Locks {
+		held := enclosingMode(ctx, claim.lock)
+		isOwn := held != pb.Mode_MODE_UNSPECIFIED
+		if claim.noWait || isOwn && !claim.canJoin(held) {
+			return backlog.Spec{First: spec.First, Urgent: true}
+		}
+		needsQueue = needsQueue || claim.mayRefuse() || claim.hasLatest
+		// The older jobs for the caller's own lock may be waiting for the caller.
+		if !isOwn {
+			spec.Locks = append(spec.Locks, claim.lock)
+		}
+	}
+	if needsQueue {
+		spec.Locks = nil
+	}
+	spec.Ordered = len(job.Locks) == 1 && len(spec.Locks) == 1 && !job.Locks[0].shared
+	return spec
 }
 
 func (r *runner) run(ctx context.Context) (err error) {
-	defer func() { err = joinLoss(err, r.closeSession()) }()
+	defer func() {
+		if r.session != nil {
+			err = joinLoss(err, r.closeSession())
+			r.client.backlog.End()
+		}
+	}()
 
 	var interruption error // the deadlock that has left the work unfinished
 	for {
@@ -99,6 +137,7 @@ func (r *runner) begin(ctx context.Context) (*Group, error) {
 
 	w := r.client.newWait(r.job.Name, cmp.Or(r.job.TTL, defaultSessionTTL))
 	slowAttempts := 0
+	defer r.place.Leave()
 	for {
 		g, err := r.attempt(ctx, waitCtx, w)
 		if err == nil {
@@ -107,8 +146,13 @@ func (r *runner) begin(ctx context.Context) (*Group, error) {
 		}
 		// The cause of ctx may be the loss or deadlock of an enclosing job, so check that first.
 		if waitCtx.Err() != nil {
-			return nil, w.blame(err)
+			return nil, w.annotate(err)
 		}
+		if refusal := fullQuota(err); refusal != nil && !r.urgent {
+			r.returnToBacklog(w, refusal)
+			continue
+		}
+		r.place.Leave()
 		if errors.Is(err, ErrDeadlock) {
 			r.pauseAsVictim(waitCtx, err)
 			if failure, ok := errors.AsType[*AcquireError](err); ok {
@@ -127,6 +171,19 @@ func (r *runner) begin(ctx context.Context) (*Group, error) {
 			return nil, tooSlow
 		}
 		r.pause(waitCtx, startOverDelay)
+	}
+}
+
+// returnToBacklog makes the job wait for a quota. It closes the job's session, which might use up the
+// room that an older job is waiting for.
+func (r *runner) returnToBacklog(w *wait, refusal error) {
+	w.refused(refusal)
+	if r.session != nil {
+		_ = r.closeSession() // it has no lease that the work depends on
+	}
+	r.place.Refused(refusal)
+	if r.job.OnQuota != nil {
+		r.job.OnQuota(refusal)
 	}
 }
 
@@ -183,54 +240,37 @@ func (r *runner) attempt(ctx, waitCtx context.Context, w *wait) (*Group, error) 
 
 // acquire adds the job's locks to the empty group g, with one request (N15).
 func (r *runner) acquire(ctx context.Context, g *Group, w *wait) error {
-	if len(r.job.Locks) == 0 {
-		return nil
-	}
-	// The backlog counts the request at the lock where it was last seen. Until a poll returns, that is
-	// its first lock. Counting it at a pool would hold back jobs that could run while that is idle.
-	b := r.client.backlog
-	counted := firstLock(r.job.Locks)
-	b.beginRequest(counted, r.ticket)
-	defer func() { b.endRequest(counted, r.ticket) }()
-	recount := func(lock string) {
-		if lock != counted {
-			b.beginRequest(lock, r.ticket)
-			b.endRequest(counted, r.ticket)
-			counted = lock
+	if len(r.job.Locks) > 0 {
+		queued := func(lock string) { r.place.Queued(lock, time.Now().Add(w.maxSilence)) }
+		a := &acquisition{claims: r.job.Locks, wait: w, onQueue: queued, prompt: r.place.Sending()}
+		if _, err := g.acquire(ctx, a); err != nil {
+			return err
 		}
 	}
-	a := &acquisition{claims: r.job.Locks, wait: w, onQueue: recount}
-	// Otherwise a whole burst could enter the service before the first poll reveals the crowded lock.
-	a.prompt = a.isSet() && b.isNear()
-	_, err := g.acquire(ctx, a)
-	return err
+	r.place.Granted()
+	return nil
 }
-
-// needsQueue reports whether c has an option that acts on the service's queue, so that its job must
-// not wait in the backlog.
-func needsQueue(c Claim) bool { return c.mayRefuse() || c.hasLatest }
 
 // ensureSession opens a session if the job has none, or if the service has ended it.
 func (r *runner) ensureSession(ctx context.Context, w *wait) error {
 	if r.session != nil && !errors.Is(r.session.Err(), ErrSessionNotFound) {
 		return nil
 	}
-	e := &entrant{ticket: r.ticket, log: r.job.Logger}
-	// A nested job may be waiting for its own caller, which only the service can reveal.
-	if !slices.ContainsFunc(r.job.Locks, needsQueue) && !isNested(ctx) {
-		e.claims = r.job.Locks
+	start := time.Now()
+	defer func() { r.result.Waited += time.Since(start) }()
+	err := r.place.Wait(ctx, r.client.ctx)
+	w.heldBack(r.place.Obstacle())
+	if err != nil {
+		return fmt.Errorf("open session %q: %w", r.job.Name, err)
 	}
 	options := sessionOptions{ttl: r.job.TTL, metadata: r.job.Metadata}
-	start := time.Now()
-	s, err := r.client.open(ctx, options.request(r.job.Name), e)
-	if e.lock != "" && !r.client.backlog.inOutage() {
-		w.busy(e.lock, nil)
-	}
-	r.result.Waited += time.Since(start)
+	s, err := r.client.open(ctx, options.request(r.job.Name))
 	if err != nil {
 		return err
 	}
-	_ = r.closeSession() // it has already ended
+	if r.session != nil {
+		_ = r.closeSession() // it has already ended
+	}
 	r.session = s
 	return nil
 }
@@ -238,11 +278,9 @@ func (r *runner) ensureSession(ctx context.Context, w *wait) error {
 // closeSession passes the locks on. Unlike a release, it can discover a forced revocation, which it
 // returns.
 func (r *runner) closeSession() (lost error) {
-	if r.session == nil {
-		return nil
-	}
 	r.result.CloseErr = r.session.Close()
 	r.result.Waited += r.session.totalWait()
+	r.session = nil
 	if r.result.Started && !r.result.Skipped && errors.Is(r.result.CloseErr, ErrLeaseLost) {
 		return r.result.CloseErr
 	}

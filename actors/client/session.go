@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/leasekeeper/lkactor/actors/client/transport"
+	"github.com/leasekeeper/lkactor/actors/internal/backlog"
 	"github.com/leasekeeper/lkactor/actors/internal/timing"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -69,17 +70,18 @@ func (c *Client) NewSession(ctx context.Context, name string, opts ...SessionOpt
 			opt(&o)
 		}
 	}
-	return c.open(ctx, o.request(name), &entrant{ticket: c.backlog.newTicket()})
+	place := c.backlog.NewJob(backlog.Spec{Urgent: true})
+	defer place.Leave()
+	if err := place.Wait(ctx, c.ctx); err != nil {
+		return nil, fmt.Errorf("open session %q: %w", name, err)
+	}
+	return c.open(ctx, o.request(name))
 }
 
-// open opens a session once the backlog has admitted e.
-func (c *Client) open(ctx context.Context, req *pb.OpenSessionRequest, e *entrant) (*Session, error) {
+// open opens a session for a caller that the backlog has admitted.
+func (c *Client) open(ctx context.Context, req *pb.OpenSessionRequest) (*Session, error) {
 	name := req.Name
-	// If the wait ends early, the call below fails at once for the same reason.
-	if c.backlog.admit(ctx, c.ctx.Done(), e) {
-		defer c.backlog.endOpen()
-		c.yieldToKeepAlives(ctx)
-	}
+	c.yieldToKeepAlives(ctx)
 	// Closing the other sessions admits the waiting jobs, whose sessions nothing would close.
 	if c.isClosing() {
 		return nil, fmt.Errorf("open session %q: %w", name, ErrClosed)
@@ -102,7 +104,6 @@ func (c *Client) open(ctx context.Context, req *pb.OpenSessionRequest, e *entran
 	if err := s.start(r); err != nil {
 		return nil, fmt.Errorf("open session %q: %w", name, err)
 	}
-	c.backlog.noteResponse()
 	s.warnIfTooFar()
 	return s, nil
 }
@@ -119,7 +120,7 @@ func (s *Session) start(opened transport.Reply) error {
 	s.client.sessions[s] = struct{}{}
 	s.id = opened.GetOpenSession().GetSessionId()
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
-	s.base = withEnclosingSession(context.Background(), s.id)
+	s.base = withEnclosingSession(context.Background(), s)
 	s.keepAlive.succeeded = opened.Sent
 	s.keepAlive.latency = time.Since(opened.Sent)
 	s.scheduleKeepAlive(s.untilKeepAlive(opened.Sent))

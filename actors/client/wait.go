@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/internal/backlog"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -24,9 +25,11 @@ type wait struct {
 	// The lock that was last found busy, if any, and the response that said so.
 	busyLock     string
 	busyResponse *pb.AcquireResponse
-	busyAt       time.Time
-	// maxSilence is how long that counts as current. It covers three polls.
+	busyUntil    time.Time // after that, the service may be down
+	// maxSilence is how long a response counts as current. It covers three polls.
 	maxSilence time.Duration
+	// quota is the refusal that keeps the caller out of the service, or nil.
+	quota error
 
 	longLock string // the lock that was busy after longWait, or empty
 }
@@ -48,11 +51,30 @@ func (w *wait) limit(timeout time.Duration, hasOnWait bool) time.Duration {
 	return min(timeout, max(0, longWait-time.Since(w.start)))
 }
 
-// busy notes that a lock is unavailable. resp is nil if the service has not been asked.
+// busy notes that the service has reported a lock as unavailable.
 func (w *wait) busy(lock string, resp *pb.AcquireResponse) {
 	w.busyLock = lock
 	w.busyResponse = resp
-	w.busyAt = time.Now()
+	w.busyUntil = time.Now().Add(w.maxSilence)
+	w.quota = nil
+}
+
+// heldBack notes why the caller has had to wait in the backlog.
+func (w *wait) heldBack(o backlog.Obstacle) {
+	if o.Lock != "" {
+		w.busyLock = o.Lock
+		w.busyResponse = nil
+		w.busyUntil = o.BusyUntil
+	}
+	if o.Quota != nil {
+		w.quota = o.Quota
+	}
+}
+
+// refused notes that the caller has to wait for a quota, and so not for a lock.
+func (w *wait) refused(refusal error) {
+	w.busyLock = ""
+	w.quota = refusal
 }
 
 // queued reports that the request for c is waiting in its queue.
@@ -85,15 +107,22 @@ func (w *wait) succeeded(leases []*Lease) {
 	}
 }
 
-// blame makes a timeout match ErrLocked if a busy lock has caused it, and not an outage. It returns
-// any other error as it is, because an interrupted job must not pass for one that was turned away.
-func (w *wait) blame(err error) error {
-	isBusy := w.busyLock != "" && time.Since(w.busyAt) <= w.maxSilence
-	if !isBusy || !errors.Is(err, context.DeadlineExceeded) {
+// annotate adds the cause to a timeout: a full quota, or a busy lock, for which the result matches
+// ErrLocked. It returns any other error as it is, because an interrupted job must not pass for one
+// that was turned away.
+func (w *wait) annotate(err error) error {
+	isBusy := w.busyLock != "" && !time.Now().After(w.busyUntil)
+	if !errors.Is(err, context.DeadlineExceeded) || !isBusy && w.quota == nil {
 		return err
 	}
 	if failure, ok := errors.AsType[*AcquireError](err); ok {
 		err = failure.Err
+	}
+	if w.quota != nil {
+		err = fmt.Errorf("%w: %w", err, w.quota)
+	}
+	if !isBusy {
+		return err
 	}
 	return &AcquireError{Lock: w.busyLock, Response: w.busyResponse, Err: fmt.Errorf("%w: %w", err, ErrLocked)}
 }

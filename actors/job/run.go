@@ -24,8 +24,8 @@ const (
 
 // Run returns a producer of actors that run t under its locks, send [Done] to their parent and
 // stop. Each actor calls [client.Client.Run], which describes how it waits and when it starts over.
-// Jobs wait concurrently, so they do not reach a lock's queue in the order in which they were
-// spawned.
+// Jobs that are spawned together start concurrently, so they reach a lock's queue in no particular
+// order.
 //
 // Stopping the actor cancels the work and waits for it to end. Only then do the locks pass on.
 // Closing c does the same, but waits only for a limited time. If the work is still running 10 s

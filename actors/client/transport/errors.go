@@ -36,6 +36,9 @@ var sentinels = map[pb.Reason]error{
 // A rejectedError makes an error from the service match the sentinel for its reason.
 type rejectedError struct{ detail *pb.Error }
 
+// Rejection returns an error that wraps detail, and matches the sentinel for its reason.
+func Rejection(detail *pb.Error) error { return rejectedError{detail} }
+
 func (e rejectedError) Error() string        { return e.detail.Message }
 func (e rejectedError) Unwrap() error        { return e.detail }
 func (e rejectedError) Is(target error) bool { return target == sentinels[e.detail.Reason] }

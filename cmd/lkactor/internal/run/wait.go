@@ -25,7 +25,7 @@ var (
 // A waitClock enforces --wait and --connect-timeout while run acquires its locks.
 //
 // Only the time spent in queues counts toward --wait, so a slow service cannot make run give up on
-// a free lock. --connect-timeout limits each period outside a queue.
+// a free lock. A wait for a quota counts as a queue. --connect-timeout limits each other period.
 type waitClock struct {
 	flags  *lockFlags
 	cancel context.CancelCauseFunc
@@ -87,6 +87,15 @@ type waitPrinter struct {
 	stderr io.Writer
 	start  time.Time
 	locks  []string // the quoted names of those that it has printed
+	quota  bool     // it has printed a line about a quota
+}
+
+// observeQuota follows the calls of [client.Job.OnQuota].
+func (p *waitPrinter) observeQuota(refusal error) {
+	if !p.quota {
+		p.quota = true
+		cli.PrintLine(p.stderr, fmt.Sprintf("lkactor: waiting, because %v", refusal))
+	}
 }
 
 // observe follows the calls of [client.OnWait].

@@ -1,0 +1,361 @@
+// Package backlog decides when each job of a client may ask the service for its locks.
+//
+// A job that waits in the service has a session and polls every 5 s, so 100,000 of them would exceed
+// the user's quotas and starve the keepalives of the running jobs. In the backlog it costs only
+// memory:
+//
+//	Wait ─▶ behind an older job ─▶ ready ─▶ starting ─▶ queued in the service ─▶ granted
+//	        for the same lock      ▲ │ ▲        │
+//	                               │ ▼ └────────┘ refused, because a quota is full
+//	                        held at a crowded lock
+//
+// Each of the three waits has one rule:
+//
+//   - An ordered job is ready once the service has queued the older ones for its lock, so the
+//     service sees them in their order of arrival. That costs two round trips for each job, which
+//     leaves the lock idle only if the work is shorter than one. Opening their sessions together
+//     would save one, but the younger jobs could then fill the quota that the oldest is waiting for.
+//   - A lock is crowded if it has as many requests as there is room left below maxRequests. One busy
+//     lock thus takes half of the room, and n of them take 1/(n+1) each. A lock without requests is
+//     never crowded. A fixed share would be either too small for a pool, or too large for thousands
+//     of short queues.
+//   - Ready jobs start oldest first, at most maxStarting at once, and more slowly after a refusal;
+//     see quotaGate.
+//
+// Only the requests of older jobs crowd a lock. So a job cannot starve, even if its locks take turns
+// at being crowded. Those requests would be ahead of it in the service too, so holding it back adds
+// no deadlock.
+package backlog
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/google/btree"
+)
+
+const (
+	// maxStarting limits the jobs that have been admitted, and have not had a response yet.
+	maxStarting = 128
+	// maxRequests is the room for the requests of waiting jobs in the service. It is below the default
+	// quota of 2,000 sessions for each user.
+	maxRequests = 1536
+	// logInterval is the least time between two warnings of one kind.
+	logInterval = 10 * time.Minute
+)
+
+// A Backlog holds the jobs of one client back. It is safe for concurrent use. Its queues have at
+// most one entry for each blocked goroutine, or for each of their locks.
+type Backlog struct {
+	// mu is a mutex. If tens of thousands of goroutines wait for a sync.Mutex, the garbage collector
+	// of Go 1.26 pauses for seconds.
+	mu chan struct{}
+
+	// The constants with the same names, except in tests.
+	maxStarting int
+	maxRequests int
+
+	arrivals uint64
+	starting int
+	requests int // the sum over all locks
+	ready    *btree.BTreeG[*Job]
+	locks    map[string]*lockState
+	// holding has the locks whose oldest held job is next to become ready, least crowded first.
+	holding *btree.BTreeG[*lockState]
+	quota   quotaGate
+	// progressAt is when a job was last granted its locks, or ended.
+	progressAt time.Time
+
+	crowdLoggedAt time.Time
+	quotaLoggedAt time.Time
+	holds         int // counts the calls of hold, for tests
+}
+
+// A lockState exists while any job uses it.
+type lockState struct {
+	name     string
+	requests []uint64            // the arrival numbers of the jobs that count here, ascending
+	ordered  *btree.BTreeG[*Job] // the ordered jobs that the service has not queued yet
+	held     *btree.BTreeG[*Job]
+	// released is a job that has gone from held to ready. The others stay held until it has moved on,
+	// because its request may crowd the lock again.
+	released *Job
+	// ahead is the number of requests that are older than the oldest held job. It is the lock's key in
+	// Backlog.holding, so only refresh may change it.
+	ahead     int
+	busyUntil time.Time // see Job.Queued
+}
+
+const btreeDegree = 8
+
+// New returns an empty backlog.
+func New() *Backlog {
+	return &Backlog{
+		mu:          make(chan struct{}, 1),
+		maxStarting: maxStarting,
+		maxRequests: maxRequests,
+		ready:       btree.NewG(btreeDegree, startsBefore),
+		locks:       make(map[string]*lockState),
+		holding:     btree.NewG(btreeDegree, lessCrowded),
+	}
+}
+
+func (b *Backlog) lock() { b.mu <- struct{}{} }
+
+// unlock starts the jobs that the caller's changes allow, and releases mu.
+func (b *Backlog) unlock() {
+	b.dispatch()
+	<-b.mu
+}
+
+// NumLocks returns how many locks the backlog keeps in memory.
+func (b *Backlog) NumLocks() int {
+	b.lock()
+	defer b.unlock()
+	return len(b.locks)
+}
+
+func isOlder(a, b *Job) bool { return a.arrival < b.arrival }
+
+// startsBefore orders the ready jobs. A nested job goes before less nested ones, because its caller
+// cannot end and make room until it has.
+func startsBefore(a, b *Job) bool {
+	if a.spec.Urgent != b.spec.Urgent {
+		return a.spec.Urgent
+	}
+	return cmp.Or(cmp.Compare(b.spec.Depth, a.spec.Depth), cmp.Compare(a.arrival, b.arrival)) < 0
+}
+
+func lessCrowded(a, b *lockState) bool {
+	return cmp.Or(cmp.Compare(a.ahead, b.ahead), cmp.Compare(a.name, b.name)) < 0
+}
+
+// requestsBefore returns the number of requests by jobs that are older than j.
+func (l *lockState) requestsBefore(j *Job) int {
+	n, _ := slices.BinarySearch(l.requests, j.arrival)
+	return n
+}
+
+// Callers of the following methods must hold mu.
+
+// dispatch starts ready jobs, or holds them, until no job can move.
+func (b *Backlog) dispatch() {
+	for {
+		b.releaseHeld()
+		j, ok := b.ready.Min()
+		if !ok || b.starting == b.maxStarting {
+			break
+		}
+		if l := b.crowdedLock(j); l != nil {
+			b.unqueue(j)
+			b.hold(j, l)
+			continue
+		}
+		if !j.spec.Urgent && !b.quota.isOpen() {
+			break
+		}
+		b.unqueue(j)
+		b.start(j)
+	}
+	if b.ready.Len() == 0 && b.starting == 0 {
+		b.quota.lift() // no job is waiting for the quota any more
+	}
+}
+
+// releaseHeld makes the oldest held job of each lock ready, unless the lock is still crowded.
+func (b *Backlog) releaseHeld() {
+	for {
+		l, ok := b.holding.Min()
+		if !ok || b.isCrowd(l.ahead) {
+			return
+		}
+		j, _ := l.held.DeleteMin()
+		l.released = j
+		b.refresh(l)
+		b.makeReady(j)
+	}
+}
+
+// isCrowd reports whether a job must wait if one of its locks has that many older requests.
+func (b *Backlog) isCrowd(ahead int) bool { return ahead > 0 && ahead >= b.maxRequests-b.requests }
+
+// crowdedLock returns the most crowded lock of j, or nil if none is crowded.
+func (b *Backlog) crowdedLock(j *Job) *lockState {
+	var worst *lockState
+	most := 0
+	for _, name := range j.spec.Locks {
+		l := b.locks[name]
+		if l == nil {
+			continue
+		}
+		if ahead := l.requestsBefore(j); ahead > most {
+			worst = l
+			most = ahead
+		}
+	}
+	if !b.isCrowd(most) {
+		return nil
+	}
+	return worst
+}
+
+// enqueue adds a job that is in no queue.
+func (b *Backlog) enqueue(j *Job) {
+	j.admitted = make(chan struct{})
+	if !j.spec.Ordered {
+		b.makeReady(j)
+		return
+	}
+	l := b.useLock(j.spec.First)
+	front, ok := l.ordered.Min()
+	l.ordered.ReplaceOrInsert(j)
+	if ok && isOlder(front, j) {
+		b.putBehind(j)
+		return
+	}
+	if ok && front != j && front.state != starting { // j is starting over
+		b.putBehind(front)
+	}
+	b.makeReady(j)
+}
+
+// putBehind makes an ordered job wait for an older one.
+func (b *Backlog) putBehind(j *Job) {
+	b.unqueue(j)
+	j.state = behindOlder
+	j.waitedAt = j.spec.First
+}
+
+func (b *Backlog) makeReady(j *Job) {
+	j.state = ready
+	b.ready.ReplaceOrInsert(j)
+}
+
+func (b *Backlog) hold(j *Job, l *lockState) {
+	b.holds++
+	j.state = held
+	j.waitedAt = l.name
+	l.held.ReplaceOrInsert(j)
+	l.released = nil // it may be younger than j
+	b.refresh(l)
+	if isLogDue(&b.crowdLoggedAt) {
+		// A slow logger must not block every job on mu.
+		go j.spec.Logger.Warn("so many jobs are waiting for locks that further ones wait in this process, "+
+			"where lkactor why cannot see them", "lock", l.name, "in_service", b.requests)
+	}
+}
+
+// isLogDue reports whether logInterval has passed since *last, and if so updates it.
+func isLogDue(last *time.Time) bool {
+	if time.Since(*last) < logInterval {
+		return false
+	}
+	*last = time.Now()
+	return true
+}
+
+// unqueue removes a job from the ready or the held ones, if it is among them.
+func (b *Backlog) unqueue(j *Job) {
+	l := b.locks[j.waitedAt]
+	switch j.state {
+	case ready:
+		b.ready.Delete(j)
+		if l != nil && l.released == j {
+			l.released = nil
+			b.refresh(l)
+		}
+	case held:
+		l.held.Delete(j)
+		b.refresh(l)
+	default:
+	}
+}
+
+// start admits a job.
+func (b *Backlog) start(j *Job) {
+	// The backlog needs to know at once where the job is queued if others wait for that, or if a burst
+	// could otherwise fill the service before the first poll reveals which lock is crowded.
+	j.prompt = j.spec.Ordered || b.quota.isLimited() || b.requests >= b.maxRequests/3
+	j.state = starting
+	b.starting++
+	if !j.spec.Urgent {
+		j.round = b.quota.admit()
+	}
+	b.count(j, j.spec.First)
+	close(j.admitted)
+}
+
+// settle removes j from every queue, and frees its place among the starting jobs.
+func (b *Backlog) settle(j *Job) {
+	b.unqueue(j)
+	if j.state == starting {
+		b.starting--
+	}
+	j.state = outside
+}
+
+// passTurn lets the next ordered job for the lock of j go ahead.
+func (b *Backlog) passTurn(j *Job) {
+	l := b.locks[j.spec.First]
+	if l == nil || !j.spec.Ordered {
+		return
+	}
+	l.ordered.Delete(j)
+	if next, ok := l.ordered.Min(); ok && next.state == behindOlder {
+		b.makeReady(next)
+	}
+	b.refresh(l)
+}
+
+// count moves the request of j to the named lock, or removes it if the name is empty.
+func (b *Backlog) count(j *Job, name string) {
+	if name == j.countedAt {
+		return
+	}
+	if j.countedAt != "" {
+		l := b.locks[j.countedAt]
+		i := l.requestsBefore(j)
+		l.requests = slices.Delete(l.requests, i, i+1)
+		b.requests--
+		b.refresh(l)
+	}
+	j.countedAt = name
+	if name != "" {
+		l := b.useLock(name)
+		l.requests = slices.Insert(l.requests, l.requestsBefore(j), j.arrival)
+		b.requests++
+		b.refresh(l)
+	}
+}
+
+// useLock returns the state of a lock, which it creates if necessary.
+func (b *Backlog) useLock(name string) *lockState {
+	l := b.locks[name]
+	if l == nil {
+		l = &lockState{
+			name:    name,
+			ordered: btree.NewWithFreeListG(btreeDegree, isOlder, freeNodes),
+			held:    btree.NewWithFreeListG(btreeDegree, isOlder, freeNodes),
+		}
+		b.locks[name] = l
+	}
+	return l
+}
+
+// freeNodes is shared, because a list of its own would double the size of each lockState.
+var freeNodes = btree.NewFreeListG[*Job](btree.DefaultFreeListSize)
+
+// refresh must follow every change to l. It updates holding, and drops l if no job uses it.
+func (b *Backlog) refresh(l *lockState) {
+	b.holding.Delete(l)
+	if l.released != nil {
+		return
+	}
+	if oldest, ok := l.held.Min(); ok {
+		l.ahead = l.requestsBefore(oldest)
+		b.holding.ReplaceOrInsert(l)
+	} else if len(l.requests) == 0 && l.ordered.Len() == 0 {
+		delete(b.locks, l.name)
+	}
+}

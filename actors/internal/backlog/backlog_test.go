@@ -1,0 +1,150 @@
+package backlog
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// A fleet is a backlog with jobs that never block.
+type fleet struct {
+	*Backlog
+	waiting []*Job
+}
+
+func (f *fleet) add(n int, spec func(i int) Spec) {
+	for i := range n {
+		s := spec(i)
+		s.Logger = discard
+		j := f.NewJob(s)
+		j.join()
+		f.waiting = append(f.waiting, j)
+	}
+}
+
+// admitted returns the jobs that have been admitted since the last call.
+func (f *fleet) admitted() (jobs []*Job) {
+	f.waiting = slices.DeleteFunc(f.waiting, func(j *Job) bool {
+		if j.state == starting {
+			jobs = append(jobs, j)
+		}
+		return j.state == starting
+	})
+	return jobs
+}
+
+// queueAll lets the service queue every job that is admitted, at the lock that at returns.
+func (f *fleet) queueAll(at func(*Job) string) (all []*Job) {
+	for jobs := f.admitted(); jobs != nil; jobs = f.admitted() {
+		for _, j := range jobs {
+			j.Queued(at(j), time.Now())
+		}
+		all = append(all, jobs...)
+	}
+	return all
+}
+
+func (f *fleet) refuse(jobs []*Job) {
+	for _, j := range jobs {
+		j.Refused(errFull)
+	}
+	f.waiting = slices.Concat(jobs, f.waiting)
+}
+
+func ownLock(i int) Spec { return Spec{First: fmt.Sprint(i), Locks: []string{fmt.Sprint(i)}} }
+
+func atFirst(j *Job) string { return j.spec.First }
+
+func TestBusyLocksShareTheRoom(t *testing.T) {
+	for locks, want := range map[int]int{1: 768, 2: 1024, 511: 1533, 2000: 2000} {
+		f := fleet{Backlog: New()}
+		f.add(4000, func(i int) Spec { return ownLock(i % locks) })
+		if got := len(f.queueAll(atFirst)); got != want {
+			t.Errorf("%d locks have %d requests, want %d", locks, got, want)
+		}
+	}
+}
+
+// A job can move between the queues of its locks, but must not do so at every grant.
+func TestJobsAreHeldABoundedNumberOfTimes(t *testing.T) {
+	const jobs = 10_000
+	for _, tables := range []int{1, 100, 2000} {
+		f := fleet{Backlog: New()}
+		f.add(jobs, func(i int) Spec {
+			table := fmt.Sprint(i % tables)
+			return Spec{First: table, Locks: []string{table, "pool"}}
+		})
+		queue := f.queueAll(atFirst)
+		atPool := func(*Job) string { return "pool" }
+		for _, j := range queue {
+			j.Queued("pool", time.Now())
+		}
+		for queue = append(queue, f.queueAll(atPool)...); len(queue) > 0; {
+			n := min(len(queue), 16)
+			for _, j := range queue[:n] {
+				j.Granted()
+			}
+			queue = append(queue[n:], f.queueAll(atPool)...)
+		}
+		if len(f.waiting) > 0 || f.holds > 3*jobs {
+			t.Errorf("%d tables: %d jobs are left after %d holds", tables, len(f.waiting), f.holds)
+		}
+	}
+}
+
+func TestOldestJobTriesAloneAfterARefusal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := fleet{Backlog: New()}
+		want := func(when string, n int) []*Job {
+			t.Helper()
+			synctest.Wait()
+			jobs := f.admitted()
+			if len(jobs) != n {
+				t.Fatalf("%d jobs start %s, want %d", len(jobs), when, n)
+			}
+			return jobs
+		}
+		f.add(1000, ownLock)
+		burst := want("at first", maxStarting)
+		f.refuse(burst[:100])
+		for _, j := range burst[100:] {
+			j.Granted()
+		}
+		want("after the successes of an earlier round", 0)
+
+		f.End()
+		f.End()
+		oldest := want("after two jobs have ended", 1)
+		if oldest[0] != burst[0] {
+			t.Fatalf("job %d tries first", oldest[0].arrival)
+		}
+		f.refuse(oldest)
+		f.refuse(want("if a job has ended during the refused attempt", 1))
+		want("during the pause", 0)
+
+		for range 20 {
+			time.Sleep(maxPause)
+			f.refuse(want("after the pause", 1))
+		}
+		time.Sleep(maxPause/2 - 1)
+		want("before a long pause is over", 0)
+		time.Sleep(maxPause)
+		for n := 1; n <= maxStarting; n *= 2 {
+			for _, j := range want("after all have got in", n) {
+				j.Granted()
+			}
+		}
+		for _, j := range want("once the quota is forgotten", maxStarting) {
+			j.Granted()
+		}
+		if f.quota.isLimited() {
+			t.Fatal("the jobs are still paced")
+		}
+
+		f.refuse(f.admitted())
+		time.Sleep(minPause)
+		want("after a short pause", 1)
+	})
+}
