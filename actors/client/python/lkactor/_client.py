@@ -17,9 +17,10 @@ from ._lease import Lease
 from ._lock import Lock, check_seconds, in_name_order
 from ._loop import check_can_call
 from ._native import uwsgi_blocks_threads
+from ._quota import QuotaWait
 from ._session import Options, Session, only_lease
 from ._state import LockState, lock_state
-from ._tasks import NOBODY, Caller, current_caller
+from ._tasks import NOBODY, Caller, current_caller, enclosing
 from ._transport import Transport
 from ._wire import Message, duration
 from .errors import Error
@@ -114,7 +115,8 @@ class Client:
         holds, or that a parent "lkactor run" holds, raises AlreadyHeldError.
 
         The timeout is the time in the queue before LockedError, in seconds. 0 tries once, and None
-        waits forever. Lock describes the other options.
+        waits forever. It also limits the wait for a full quota, which ends with UnavailableError.
+        Lock describes the other options.
 
         With once, a block that ends without an exception has succeeded. If that cannot be recorded,
         NotRecordedError is raised. docs/guides/skipping.md has the guarantees of latest and once.
@@ -284,14 +286,33 @@ class Client:
     @scope
     async def _hold(self, wait: Waiter, options: Options, name: str = "") -> AsyncIterator[dict[str, Lease]]:
         owner = current_caller(wait) if options.owned else NOBODY
-        async with self._open(wait, owner, name) as session, session._hold(wait, options, close=True) as leases:
-            yield leases
+        paused = self._transport.paused_jobs
+        quota = QuotaWait(paused.get(), options.timeout)
+        while True:
+            started = False
+            refusal = None
+            try:
+                async with self._open(wait, owner, name) as session, session._hold(wait, options, close=True) as leases:
+                    started = True
+                    paused.get().progress()
+                    yield leases
+                return
+            except Error as e:
+                if started or not e._quota_full:
+                    raise
+                refusal = e
+            finally:
+                if refusal is None:
+                    paused.get().progress()
+            await quota.after(wait, refusal)
+            options = replace(options, timeout=quota.timeout)
 
     @scope
     async def _open_shared(self, wait: Waiter) -> AsyncIterator[Session]:
         async with self._open(wait, current_caller(wait)) as session:
             try:
-                yield session
+                with enclosing():
+                    yield session
             finally:
                 stopped = await session._stop_blocks(wait, current_caller(wait))
             if not stopped:

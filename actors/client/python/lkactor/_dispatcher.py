@@ -134,6 +134,7 @@ class Call:
         self.result: Result | Exception | None = None
         self.queued: Message | None = None  # the latest response to a poll
         self.queued_at = -math.inf  # when it arrived
+        self.parked_at = -math.inf  # when the latest attempt was sent that the service has parked
         self.error = ""  # of the latest attempt that failed
         # Only the dispatcher uses the rest.
         self.attempt: _Attempt | None = None  # the one that it relies on
@@ -470,6 +471,8 @@ class Dispatcher:
             self._settle(attempt, index, outcome)
         if first and attempt.parked and attempt.calls:
             attempt.works = True
+            for call in attempt.calls.values():
+                call.parked_at = max(call.parked_at, attempt.sent)
         if first and attempt.works:
             self._succeeded(attempt)
         if first:
@@ -489,7 +492,9 @@ class Dispatcher:
         if call is None:
             return
         if isinstance(outcome, Failure):
-            call.finish(FINAL_ERRORS[outcome.reason](_describe(call.method, attempt, outcome)))
+            error = FINAL_ERRORS[outcome.reason](_describe(call.method, attempt, outcome))
+            error._quota_full = outcome.quota_full
+            call.finish(error)
         elif call.poll and outcome.get("status") == QUEUED:
             call.queued = outcome
             call.queued_at = now()

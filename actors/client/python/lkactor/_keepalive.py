@@ -46,9 +46,17 @@ class KeepAliveRecord:
         self._error = repr(exception)
 
     def succeeded(self, sent: float) -> None:
+        self.latency = now() - sent
+        self._extended(sent)
+
+    def polled(self, sent: float) -> None:
+        """Record a poll that has taken the place of a keepalive."""
+        if sent > self._succeeded:
+            self._extended(sent)
+
+    def _extended(self, sent: float) -> None:
         if self._error:
             log(logging.INFO, "keepalives have resumed")
-        self.latency = now() - sent
         self.unexpected = None
         self._succeeded = sent
         self._error = ""

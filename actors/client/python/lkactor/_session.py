@@ -28,7 +28,7 @@ from ._loop import check_can_call, in_background, start, wait_in_background
 from ._native import new_mutex
 from ._once import Record
 from ._state import lock_state
-from ._tasks import NOBODY, Caller, cancel_on_loss, current_caller
+from ._tasks import NOBODY, Caller, cancel_on_loss, current_caller, enclosing, parent_sessions
 from ._transport import Transport
 from ._wire import QUEUED, Message, duration
 
@@ -186,6 +186,7 @@ class Session:
         self._owner = owner
         self._pid = os.getpid()
         self._keepalives = KeepAliveRecord(ttl, now(), transport.problem)
+        self._keepalive_poll: Call | None = None  # the latest that can replace keepalives
         self._opened = Flag()
         self._open_failure = ""  # of the latest attempt
         self._open_error: Exception | None = None
@@ -297,7 +298,10 @@ class Session:
                 _starting.difference_update(requests)
                 if options.owned:  # Client.acquire has no block that could stop
                     self._blocks.add(requests)
-                with cancel_on_loss(leases) if wait is wait_in_asyncio else nullcontext():
+                with (
+                    enclosing() if options.owned else nullcontext(),
+                    cancel_on_loss(leases) if wait is wait_in_asyncio else nullcontext(),
+                ):
                     yield {lease.lock: lease for lease in leases}
                 self._blocks.discard(requests)
                 if not self._has_threads():
@@ -458,6 +462,9 @@ class Session:
             if len(request.locks) > 1:
                 until = min(until, now() + CHECK_MOVES_EVERY)
             request.poll = _acquire_call(body, min(self._ttl / 3, MAX_POLL))
+            # Only keepalives reveal a revoked lease, or a grant that was lost early in a long poll.
+            if len(self._requests) == 1 and request.poll.poll <= MAX_KEEPALIVE_INTERVAL:
+                self._keepalive_poll = request.poll
             try:
                 return await self._call(wait, request.poll, until)
             except errors.UnavailableError:
@@ -535,7 +542,7 @@ class Session:
             encloses = held.lock == lock.name and request.caller.blocks(held.caller)
             if encloses and await self._holds(wait, held.session_id, lock.name, response, deadline):
                 return _held_by_block(lock, held_shared)
-        for parent in _parent_sessions():
+        for parent in parent_sessions():
             if await self._holds(wait, parent, lock.name, response, deadline):
                 return _held_by_parent(lock, held_shared)
         return ""
@@ -552,7 +559,7 @@ class Session:
             for held in _started.copy()
             if held.lock in request.locks and request.caller.blocks(held.caller)
         }
-        for session_id in *blocks, *_parent_sessions():
+        for session_id in *blocks, *parent_sessions():
             session = await self._get_session(wait, session_id, deadline)
             for lease in session.get("leases", []):
                 lock = request.locks.get(lease["lock"])
@@ -649,7 +656,7 @@ class Session:
         """Send keepalives until the session ends (step 2)."""
         record = self._keepalives
         due = self._keepalive_after(opened)
-        while not await self._wait(record.wait, lambda: False, due):
+        while await self._await_keepalive(due):
             try:
                 call = Call("KeepAlive", {"sessionId": self.id}, failed=record.failed)
                 result = await self._call(record.wait, call, math.inf)
@@ -666,6 +673,23 @@ class Session:
             except Exception as e:
                 record.failed_unexpectedly(e)
             due = now() + min(self._ttl / 8, MAX_BACKOFF)
+
+    async def _await_keepalive(self, due: float) -> bool:
+        """Wait until a keepalive is due, which polls postpone. False means the session ended."""
+        while True:
+            changed = self._changed
+            if self._ended:
+                return False
+            wake_at = due
+            poll = self._keepalive_poll
+            if poll and poll.parked_at > -math.inf:
+                # A parked poll has extended the session (N5). The next one needs time to be parked.
+                self._keepalives.polled(poll.parked_at)
+                grace = 0 if poll.done else poll.poll / 2
+                wake_at = max(due, self._keepalive_after(poll.parked_at + grace))
+            if now() >= wake_at:
+                return True
+            await self._keepalives.wait(changed, wake_at)
 
     def _keepalive_after(self, sent: float) -> float:
         """Return when the next keepalive is due. It is rounded down, to share a batch."""
@@ -926,10 +950,6 @@ def _refuse_release(lock: str) -> NoReturn:
 
 def _acquire_call(body: Message, poll: float) -> Call:
     return Call("Acquire", body | {"pollTimeout": duration(poll)}, poll)
-
-
-def _parent_sessions() -> list[str]:
-    return os.getenv("LKACTOR_SESSIONS", "").split()
 
 
 def _held_by_block(lock: Lock, held_shared: bool) -> str:

@@ -12,13 +12,15 @@ from typing import Any, NamedTuple
 from weakref import WeakKeyDictionary, ref
 
 from . import _native
-from ._clock import Waiter, in_loop, until, wait_in_asyncio
+from ._clock import Flag, Waiter, in_loop, until, wait_in_asyncio
 from ._lease import Cause, Lease, unreleased
 
 # This gives each thread an identity. A thread's number would be reused after it has ended.
 _thread_locals = threading.local()
 # A thread, and an identity for the context in which that thread runs.
 _context: ContextVar[tuple[object, object]] = ContextVar("lkactor", default=(None, None))
+# A flag for each block that a context was in, which is set when the block ends.
+_enclosing: ContextVar[tuple[Flag, ...]] = ContextVar("lkactor blocks", default=())
 # For each task, the number of its open blocks that have canceled it.
 _losses: WeakKeyDictionary[Any, int] = WeakKeyDictionary()
 
@@ -83,6 +85,32 @@ def current_caller(wait: Waiter) -> Caller:
         loop=ref(task.get_loop()) if task else None,
         suspends=wait is wait_in_asyncio,
     )
+
+
+def parent_sessions() -> list[str]:
+    """Return the sessions of the "lkactor run" and "lkactor acquire" around this process."""
+    return os.getenv("LKACTOR_SESSIONS", "").split()
+
+
+@contextmanager
+def enclosing() -> Iterator[None]:
+    """Make the jobs in a with block count as nested, even in the tasks that it creates."""
+    ended = Flag()
+    try:
+        # The variable is never reset, because a block can end in another context.
+        _enclosing.set((*_open_blocks(), ended))
+        yield
+    finally:
+        ended.set()
+
+
+def is_nested() -> bool:
+    """Report whether the caller is in a block, or under a parent process that has a session."""
+    return bool(_open_blocks() or parent_sessions())
+
+
+def _open_blocks() -> list[Flag]:
+    return [ended for ended in _enclosing.get() if not ended.is_set()]
 
 
 def _current_call(thread: object) -> object:

@@ -13,6 +13,8 @@ from ._dispatcher import ATTEMPT_TIMEOUT, RANDOM, Call, Dispatcher, Lane, Result
 from ._http import Endpoint
 from ._log import log
 from ._loop import post
+from ._native import PerProcess
+from ._quota import PausedJobs
 from ._wire import Credentials
 
 DISTANT = 0.1  # the least latency at which the client checks its TTL
@@ -43,6 +45,7 @@ class Transport:
         self._dispatcher = self._new_dispatcher()
         self._warned = False
         self.phase = RANDOM.random()  # of keepalives, so that a fleet's are spread over time
+        self.paused_jobs = PerProcess(PausedJobs)
 
     def __reduce__(self) -> tuple[Any, ...]:
         """Pickle only the settings, so that the copy has its own connections."""

@@ -66,6 +66,7 @@ class Failure(NamedTuple):
     text: str
     retry_after: float = 0  # seconds; set if the service is overloaded
     from_member: bool = False  # rather than from the network or a proxy
+    quota_full: bool = False
 
 
 Outcomes = dict[int, Message | Failure]  # by index of the request
@@ -241,7 +242,9 @@ def _decode_batch(line: bytearray, requests: list[tuple[str, bytes]]) -> Outcome
 def _decode_error(error: Message) -> Failure:
     reason = "TRANSIENT" if error.get("transient") else error.get("reason", "OUTCOME_UNKNOWN")
     retry_after = parse_duration(error.get("retryAfter") or "0s")
-    return Failure(reason.removeprefix("REASON_"), error.get("message", ""), retry_after, from_member=True)
+    text = error.get("message", "")
+    quota_full = bool(error.get("quotaFull"))
+    return Failure(reason.removeprefix("REASON_"), text, retry_after, from_member=True, quota_full=quota_full)
 
 
 def _decode_failure(status: int, headers: dict[str, str], text: str) -> Failure:
@@ -249,10 +252,13 @@ def _decode_failure(status: int, headers: dict[str, str], text: str) -> Failure:
         reason = PROXY_ERRORS.get(status, "OUTCOME_UNKNOWN")
         return Failure(reason, f"HTTP {status}: {text.strip():.200}")
     with _decode(text) as body:
-        transient = any(detail.get("debug", {}).get("transient") for detail in body.get("details", []))
+        details = [detail.get("debug", {}) for detail in body.get("details", [])]
+        transient = any(detail.get("transient") for detail in details)
+        quota_full = any(detail.get("quotaFull") for detail in details)
     reason = "TRANSIENT" if transient else headers["lkactor-reason"].removeprefix("REASON_")
     seconds = headers.get("retry-after", "")
-    return Failure(reason, body.get("message", ""), int(seconds) if seconds.isdecimal() else 0, from_member=True)
+    retry_after = int(seconds) if seconds.isdecimal() else 0
+    return Failure(reason, body.get("message", ""), retry_after, from_member=True, quota_full=quota_full)
 
 
 def _is_certificate_error(error: Exception) -> bool:

@@ -56,6 +56,8 @@ class WaitEdge(_typing.NamedTuple):
 class Error(Exception):
     """The base class. Raised directly for invalid arguments, quotas and canceled requests."""
 
+    _quota_full = False  # the request could succeed once other sessions of the user have ended
+
 
 class LockedError(Error):
     """The lock was not granted in time.
@@ -130,7 +132,7 @@ class PermissionDeniedError(Error):
 
 
 class UnavailableError(Error):
-    """The service could not be reached in time. It is safe to retry."""
+    """The service could not be reached in time, or a quota stayed full. It is safe to retry."""
 
 
 class OutcomeUnknownError(Error):

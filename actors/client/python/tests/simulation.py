@@ -48,6 +48,7 @@ class Reject:
     reason: str
     transient: bool = False
     retry_after: int = 0
+    quota_full: bool = False
 
 
 @dataclass
@@ -125,6 +126,7 @@ class Simulation:
         monkeypatch.setattr(simulated._resolve, "spawn", self._look_up)
         monkeypatch.setattr(simulated._resolve, "_socket", self._resolver)
         monkeypatch.setattr(simulated._dispatcher, "RANDOM", random)
+        monkeypatch.setattr(simulated._quota, "RANDOM", random)
         monkeypatch.setattr(simulated._dispatcher, "Connection", lambda endpoint: Connection(endpoint, self))
 
     def client(self, members="a", **options):
@@ -332,7 +334,8 @@ class Connection:
         return self.reject(first)
 
     def reject(self, error):
-        self.responses = [{"message": error.reason, "details": [{"debug": {"transient": error.transient}}]}]
+        debug = {"transient": error.transient, "quotaFull": error.quota_full}
+        self.responses = [{"message": error.reason, "details": [{"debug": debug}]}]
         return 503, {"lkactor-reason": f"REASON_{error.reason}", "retry-after": str(error.retry_after)}
 
     async def read_body(self, headers, consume):
@@ -388,4 +391,5 @@ def item(index, response):
     if not isinstance(response, Reject):
         return {"index": index, "response": {"result": response}}
     error = {"reason": f"REASON_{response.reason}", "message": response.reason, "transient": response.transient}
-    return {"index": index, "response": {"error": error | {"retryAfter": f"{response.retry_after}s"}}}
+    error |= {"retryAfter": f"{response.retry_after}s", "quotaFull": response.quota_full}
+    return {"index": index, "response": {"error": error}}

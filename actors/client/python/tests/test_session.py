@@ -357,6 +357,57 @@ def test_keepalive_fetches_a_decided_poll_although_its_lane_is_stuck(sim, sessio
     assert sim.time == about(4)
 
 
+@pytest.mark.parametrize("ttl, keepalives", [(3, 0), (15, 0), (16, 20)])
+def test_short_polls_replace_the_keepalives_of_a_waiter(sim, ttl, keepalives):
+    sim.busy.add("a")
+    sim.after(100.5, sim.busy.clear)
+    enter(sim.client(ttl=ttl).lock("a"))
+    assert sim.time == about(100.5)
+    assert len(sim.times("KeepAlive")) == keepalives
+
+
+def test_keepalives_resume_one_interval_after_the_poll_that_was_granted(sim, client):
+    sim.busy.add("a")
+    sim.after(103.5, sim.busy.clear)
+    sim.always["KeepAlive"] = SILENT
+    with lost("the last keepalive succeeded 10.8 s earlier"), client.lock("a") as lease:
+        assert sim.time == about(103.5)
+        lease.lost.wait()
+    assert sim.times("KeepAlive")[0] == about(104)
+
+
+def test_waiter_with_a_lease_sends_keepalives(sim, session):
+    sim.busy.add("b")
+    with session.lock("a"):
+        pytest.raises(lkactor.LockedError, enter, session.lock("b", timeout=13))
+    assert sim.times("KeepAlive") == about([4, 8, 12])
+
+
+@pytest.mark.parametrize("accepted, first", [(0, 4), (1, 4), (3, 10)])
+def test_waiter_sends_keepalives_while_its_acquires_are_refused(sim, client, accepted, first):
+    sim.busy.add("a")
+    sim.script["Acquire"] = [None] * accepted
+    sim.always["Acquire"] = Reject("LIMIT_EXCEEDED", transient=True)
+    pytest.raises(lkactor.UnavailableError, enter, client.lock("a", timeout=30))
+    assert sim.times("KeepAlive")[:2] == about([first, first + 4])
+
+
+def test_waiter_notices_a_lost_grant(sim, client):
+    async def hang(due):
+        while True:
+            await simulated._loop.wait_in_background(simulated._clock.Flag(), NEVER)
+
+    def silence():
+        sim.posts[-1].connection.pause = hang
+
+    sim.busy.add("a")
+    sim.after(41, silence)
+    sim.after(42, sim.busy.clear)
+    enter(client.lock("a"))
+    assert sim.time == about(46)
+    assert sim.times("KeepAlive") == about([46])
+
+
 def test_grant_that_is_too_old_is_polled_again(sim, client):
     sim.script["Acquire"] = [status("GRANTED", lease=state(remaining=TTL / 10))]
     enter(client.lock("a", timeout=0))

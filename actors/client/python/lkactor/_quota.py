@@ -1,0 +1,105 @@
+"""Waiting for room in a quota that the user's other jobs fill.
+
+The service has no queue for that. A refused job therefore closes its session, pauses and starts
+over. Jobs are admitted in no particular order.
+"""
+
+import logging
+import math
+import os
+import sys
+from collections import OrderedDict
+from contextlib import suppress
+
+from . import errors
+from ._clock import Flag, Waiter, now
+from ._dispatcher import RANDOM
+from ._log import log
+from ._tasks import is_nested
+
+MIN_PAUSE = 0.1
+MAX_PAUSE = 10.0
+# A pause is at least this long for each paused job of the client, even beyond MAX_PAUSE. Their
+# retries then add up to about 100 per second, however many they are.
+PAUSE_PER_JOB = 0.015
+MAX_NESTED_STALL = 60.0  # how long a nested job waits while no job of its client is granted or ends
+WARN_EVERY = 600.0
+
+
+class PausedJobs:
+    """The jobs of one client that wait for a quota.
+
+    It uses no mutex, because the garbage collector can end a job on any thread.
+    """
+
+    def __init__(self) -> None:
+        self.progress_at = -math.inf
+        self._warned_at = -math.inf
+        self._wakeups: OrderedDict[Flag, None] = OrderedDict()  # one for each paused caller
+
+    def progress(self) -> None:
+        """Record that a job was granted or has ended. There may be room, so one job tries again."""
+        self.progress_at = now()
+        if not sys.is_finalizing():
+            with suppress(KeyError):
+                wakeup, _ = self._wakeups.popitem(last=False)
+                wakeup.set()
+
+    def warn(self, refusal: errors.Error) -> None:
+        current = now()
+        if current >= self._warned_at + WARN_EVERY:
+            self._warned_at = current
+            log(logging.WARNING, "a quota is full, so jobs wait: %s", refusal)
+
+    async def pause(self, wait: Waiter, backoff: float, deadline: float) -> None:
+        """Wait until it is time for another attempt, but not beyond the deadline or a fork."""
+        pid = os.getpid()
+        longest = max(backoff, PAUSE_PER_JOB * len(self._wakeups))
+        deadline = min(deadline, now() + longest * RANDOM.uniform(0.5, 1))
+        wakeup = Flag()
+        try:
+            self._wakeups[wakeup] = None
+            while not wakeup.is_set() and now() < deadline and pid == os.getpid():
+                await wait(wakeup, deadline)
+        finally:
+            self._wakeups.pop(wakeup, None)
+
+
+class QuotaWait:
+    """One job's pauses between its attempts. timeout is what is left for the next attempt."""
+
+    def __init__(self, jobs: PausedJobs, timeout: float | None) -> None:
+        self.timeout = timeout
+        self._jobs = jobs
+        self._deadline = math.inf if timeout is None else now() + timeout
+        self._pid = os.getpid()
+        self._refused_at: float | None = None  # for the first time
+        self._backoff = MIN_PAUSE
+
+    async def after(self, wait: Waiter, refusal: errors.Error) -> None:
+        """Return when the job should try again after a refusal, or raise the error that ends it."""
+        if self.timeout == 0:
+            raise refusal
+        if self._refused_at is None:
+            self._refused_at = now()
+            self._jobs.warn(refusal)
+
+        # Waiters for an enclosing job's lock may fill the quota. The service cannot see that cycle.
+        stalled_at = math.inf
+        if is_nested():
+            stalled_at = max(self._refused_at, self._jobs.progress_at) + MAX_NESTED_STALL
+        if now() >= stalled_at:
+            raise errors.Error(
+                f"a nested job gave up, because no job of its client was granted or ended for {MAX_NESTED_STALL:g} s, "
+                f"and those that fill the quota may be waiting for the enclosing job: {refusal}"
+            ) from refusal
+
+        await self._jobs.pause(wait, self._backoff, min(self._deadline, stalled_at))
+        self._backoff = min(2 * self._backoff, MAX_PAUSE)
+        if self._pid != os.getpid():  # otherwise both processes would do the work
+            raise errors.SessionEndedError("the waiting job belongs to the parent process; start a new one")
+        if self.timeout is not None:
+            self.timeout = self._deadline - now()
+            if self.timeout <= 0:
+                # This is no LockedError, which callers take to mean that another job does the work.
+                raise errors.UnavailableError(f"timed out waiting for room in a quota: {refusal}") from refusal
