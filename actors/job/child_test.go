@@ -534,8 +534,9 @@ func TestSiblingRestartWaitsForActor(t *testing.T) {
 
 func TestLocksPassOnSoonAfterALeftoverHasStopped(t *testing.T) {
 	for cleanup, delay := range map[time.Duration]time.Duration{
-		5 * time.Millisecond: 5 * time.Millisecond,
-		slowStop:             100 * time.Millisecond,
+		5 * time.Millisecond:   5 * time.Millisecond,
+		330 * time.Millisecond: 100 * time.Millisecond,
+		slowStop:               time.Second,
 	} {
 		inBubble(t, func(t *testing.T, h *harness) {
 			p := h.newParent()
@@ -550,8 +551,8 @@ func TestLocksPassOnSoonAfterALeftoverHasStopped(t *testing.T) {
 	}
 }
 
-// slowStop is longer than a TTL and than a router waits for its routees. A job sweeps ten times per
-// second meanwhile, which is slow under the race detector.
+// slowStop is longer than a TTL and than a router waits for its routees. A job keeps sweeping
+// meanwhile, which is slow under the race detector.
 const slowStop = 20 * time.Second
 
 // leavesBehind returns an actor that fails to stop its child, which needs the given time to stop.

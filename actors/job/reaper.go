@@ -9,15 +9,19 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 )
 
-// pollInterval is the usual pause between two sweeps of a reaper.
-const pollInterval = 100 * time.Millisecond
+// These are the pauses between two sweeps of a reaper.
+const (
+	pollInterval     = 100 * time.Millisecond
+	slowPollInterval = time.Second // for an actor that has been stopping for seconds
+)
 
 // sweepPause returns the pause before the next sweep, in a wait that started at began. It doubles
-// from first up to pollInterval. After 100 s it grows again, because each sweep's messages pile up
-// at a blocked actor.
+// from first up to pollInterval, and then grows more slowly up to slowPollInterval, because each
+// sweep examines the whole actor system. After 1000 s it grows again, because each sweep's messages
+// pile up at a blocked actor.
 func sweepPause(began time.Time, first time.Duration) time.Duration {
 	elapsed := time.Since(began)
-	return max(first, min(elapsed, pollInterval), elapsed/1000)
+	return max(first, min(elapsed, pollInterval), min(elapsed/4, slowPollInterval), elapsed/1000)
 }
 
 // A reaper stops the descendants of a task's actor that Proto.Actor would leave running:

@@ -53,7 +53,11 @@ const (
 //
 //	go test ./actors/job -run Simulation -first-seed 17 -seeds 1 -count 100
 func TestSimulation(t *testing.T) {
-	runs := cmp.Or(*seeds, defaultSeeds)
+	runs := defaultSeeds
+	if testing.Short() {
+		runs = 4 // each sweep of a reaper is slow under the race detector
+	}
+	runs = cmp.Or(*seeds, runs)
 	for _, style := range []string{"Func", "Actor", "router"} {
 		t.Run(style, func(t *testing.T) {
 			deadlocks := 0
