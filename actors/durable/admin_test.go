@@ -178,6 +178,9 @@ func TestForwardedBackupFailsWithItsLeader(t *testing.T) {
 }
 
 func TestForwardedBackupFailsIfItsLeaderFailsMidway(t *testing.T) {
+	if testing.Short() {
+		t.Skip("replicates 6 MiB")
+	}
 	useLargeSegments(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, Config{})

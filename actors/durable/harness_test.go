@@ -171,6 +171,19 @@ func tryStart(t testing.TB, dir string, o Config, config actors.Config) (*testMe
 	return startEngine(t, j, config)
 }
 
+// systems maps each running test to a function that returns its actor system.
+var systems sync.Map
+
+// systemOf returns the actor system of a test. Its members share one, because a system has 32,768
+// maps, which are slow to create and to collect.
+func systemOf(t testing.TB) *actor.ActorSystem {
+	get, _ := systems.LoadOrStore(t, sync.OnceValue(func() *actor.ActorSystem {
+		t.Cleanup(func() { systems.Delete(t) })
+		return newSystem(t)
+	}))
+	return get.(func() *actor.ActorSystem)()
+}
+
 // newSystem returns a silent actor system that is shut down when the test ends.
 func newSystem(t testing.TB) *actor.ActorSystem {
 	quiet := func(*actor.ActorSystem) *slog.Logger { return slog.New(slog.DiscardHandler) }
@@ -189,7 +202,7 @@ func newSystem(t testing.TB) *actor.ActorSystem {
 func startEngine(t testing.TB, j *Journal, config actors.Config) (*testMember, error) {
 	config.Journal = j
 	snapshots := newSnapshotTrigger(j)
-	engine, err := actors.Start(newSystem(t), config)
+	engine, err := actors.Start(systemOf(t), config)
 	if err != nil {
 		return nil, errors.Join(err, j.Close())
 	}

@@ -43,7 +43,7 @@ func launchTask(t *testing.T, cl *client.Client, claim client.Claim, work func()
 		return nil
 	}}
 	result := make(chan error, 1)
-	newSystem(t).Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
+	systemOf(t).Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 		switch msg := ctx.Message().(type) {
 		case *actor.Started:
 			ctx.Spawn(actor.PropsFromProducer(jobactor.Run(cl, task)))
