@@ -28,6 +28,14 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
+// sized returns sample with -short, which the run under the race detector uses, and otherwise full.
+func sized[T any](sample, full T) T {
+	if testing.Short() {
+		return sample
+	}
+	return full
+}
+
 func check(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {

@@ -75,7 +75,7 @@ func randomJobs(n int, pool string, gap time.Duration) (jobs []plannedJob, work 
 }
 
 func TestN15_BurstKeepsThePoolBusyWhateverItsName(t *testing.T) {
-	for _, pool := range []string{"db/pool", "workers"} {
+	for _, pool := range sized([]string{"workers"}, []string{"db/pool", "workers"}) {
 		jobs, work := randomJobs(600, pool, 0)
 		_, total := runLoad(t, jobs)
 		ideal := work / 16
@@ -86,7 +86,7 @@ func TestN15_BurstKeepsThePoolBusyWhateverItsName(t *testing.T) {
 func TestN15_WaitingJobsOccupyNoSlot(t *testing.T) {
 	// The larger number is a backlog.
 	for _, waiters := range []int{30, 1200} {
-		for _, limit := range []uint32{0, 1} { // of the busy lock
+		for _, limit := range sized([]uint32{1}, []uint32{0, 1}) { // of the busy lock
 			pool := client.Lock("db/pool", client.Limit(3))
 			var jobs []plannedJob
 			for range waiters {
@@ -103,7 +103,7 @@ func TestN15_WaitingJobsOccupyNoSlot(t *testing.T) {
 
 func TestN15_JobsWithTheSameLocksKeepTheirOrder(t *testing.T) {
 	const tables = 40
-	jobs, _ := randomJobs(400, "pool", 0)
+	jobs, _ := randomJobs(sized(120, 400), "pool", 0)
 	for i := range jobs {
 		jobs[i].locks = []client.Claim{table(i % tables), client.Lock("pool", client.Limit(16))}
 	}

@@ -80,7 +80,8 @@ func TestWaitForOtherLocksDoesNotUseUpExpireAfter(t *testing.T) {
 }
 
 func TestJobWithExpireAfterStartsOrFailsAtAnyLatency(t *testing.T) {
-	for latency := 250 * time.Millisecond; latency < 1500*time.Millisecond; latency += 70 * time.Millisecond {
+	step := sized(280*time.Millisecond, 70*time.Millisecond)
+	for latency := 250 * time.Millisecond; latency < 1500*time.Millisecond; latency += step {
 		inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
 			acquire(t, open(t, c, "other"), "B", client.ExpireAfter(time.Minute))
 			locks := []client.Claim{client.Lock("A", client.ExpireAfter(time.Second)), client.Lock("B")}

@@ -13,6 +13,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// width returns the number of locks of a wide job.
+func width() int { return sized(150, 1500) }
+
 // manyClaims returns n claims whose names have the given size.
 func manyClaims(n, nameBytes int, opts ...client.Option) []client.Claim {
 	claims := make([]client.Claim, n)
@@ -24,9 +27,9 @@ func manyClaims(n, nameBytes int, opts ...client.Option) []client.Claim {
 
 func TestWideJobNeedsThreeRequests(t *testing.T) {
 	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
-		check(t, run(t.Context(), spy.client, manyClaims(1500, 70), func(_ context.Context, g *client.Group) error {
-			wantEqual(t, "leases", len(g.Leases()), 1500)
-			wantEqual(t, "token", g.Lease(fmt.Sprintf("%070d", 1499)).Token(), 1)
+		check(t, run(t.Context(), spy.client, manyClaims(width(), 70), func(_ context.Context, g *client.Group) error {
+			wantEqual(t, "leases", len(g.Leases()), width())
+			wantEqual(t, "token", g.Lease(fmt.Sprintf("%070d", width()-1)).Token(), 1)
 			return nil
 		}))
 		for op, want := range map[string]string{"open_session": "[0s]", "acquire": "[0s]", "release": "[]", "close_session": "[0s]"} {
@@ -36,7 +39,7 @@ func TestWideJobNeedsThreeRequests(t *testing.T) {
 }
 
 func TestWideJobThatDoesNotStartLeavesNothing(t *testing.T) {
-	locks := manyClaims(1500, 70, client.MinHold(time.Hour))
+	locks := manyClaims(width(), 70, client.MinHold(time.Hour))
 	for _, whileGranted := range []bool{true, false} {
 		inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
 			ctx, cancel := context.WithCancel(t.Context())
@@ -55,17 +58,17 @@ func TestWideJobThatDoesNotStartLeavesNothing(t *testing.T) {
 			})
 			check(t, result.CloseErr)
 			wantEqual(t, "started", result.Started, !whileGranted)
-			check(t, run(t.Context(), c, manyClaims(1500, 70, client.NoWait()), noWork))
+			check(t, run(t.Context(), c, manyClaims(width(), 70, client.NoWait()), noWork))
 		})
 	}
 }
 
 func TestWideJobIsAbandonedWithOneRequest(t *testing.T) {
 	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
-		check(t, run(t.Context(), spy.client, manyClaims(1500, 70, client.MinHold(time.Hour)),
+		check(t, run(t.Context(), spy.client, manyClaims(width(), 70, client.MinHold(time.Hour)),
 			func(ctx context.Context, g *client.Group) error {
 				check(t, g.Abandon(ctx))
-				return run(t.Context(), c, manyClaims(1500, 70, client.NoWait()), noWork)
+				return run(t.Context(), c, manyClaims(width(), 70, client.NoWait()), noWork)
 			}))
 		spy.wantSent(t, "cancel_acquire", "[0s]")
 		spy.wantSent(t, "release", "[]")
