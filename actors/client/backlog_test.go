@@ -330,3 +330,44 @@ func TestJobsUnderALeaderLockGetTheBacklog(t *testing.T) {
 		check(t, finish())
 	})
 }
+
+func TestTimeoutBehindShortJobsIsAConflict(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, _ *client.Client) {
+		c := intercept(t, engine, func(_ *pb.Request, forward func() *pb.Response) *pb.Response {
+			time.Sleep(10 * time.Millisecond)
+			return forward()
+		})
+		var last <-chan error
+		for range 100 {
+			last = startRun(t.Context(), c, client.Job{Locks: claims("L"), Wait: 500 * time.Millisecond})
+		}
+		wantError(t, <-last, client.ErrLocked)
+	})
+}
+
+func TestJobsThatExpireInAnOutageStayAheadOfThoseInTheProcess(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, direct *client.Client) {
+		holder := open(t, direct, "holder")
+		acquire(t, holder, "L")
+		link, c := newLink(t, transportOf(engine))
+		const inService, jobs = 768, 790
+		ran := make(chan int, jobs)
+		for i := range jobs {
+			inBackground(func() error {
+				return run(t.Context(), c, claims("L"), func(context.Context, *client.Group) error {
+					ran <- i
+					return nil
+				})
+			})
+			synctest.Wait()
+		}
+		link.dropRequests.Store(true)
+		time.Sleep(21 * time.Second)
+		link.dropRequests.Store(false)
+		time.Sleep(15 * time.Second)
+		check(t, holder.Close())
+		for range inService {
+			wantAtMost(t, "the next job", <-ran, inService-1)
+		}
+	})
+}

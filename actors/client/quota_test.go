@@ -219,3 +219,88 @@ func TestNestedJobsWaitForAQuotaWhileJobsEnd(t *testing.T) {
 		wg.Wait()
 	})
 }
+
+func TestNestedJobThatCannotFitDoesNotFailThoseBehindIt(t *testing.T) {
+	withQuota(t, actors.Quota{Leases: 20}, func(t *testing.T, c *client.Client, _ *atomic.Int64) {
+		g, _ := startWork(t, c, claims("leader")...)
+		wide := startRun(g.Context(), c, client.Job{Locks: manyLocks("wide", 20)})
+		time.Sleep(10 * time.Millisecond)
+		var narrow []<-chan error
+		for i := range 50 {
+			narrow = append(narrow, startRun(g.Context(), c, client.Job{Locks: manyLocks(i/2, 1)}))
+		}
+		wantError(t, <-wide, client.ErrLimitExceeded)
+		wantBetween(t, "the others' further wait", elapsed(func() {
+			for _, result := range narrow {
+				check(t, <-result)
+			}
+		}), 0, time.Second)
+	})
+}
+
+func TestJobsThatNeverBeginAreNoProgress(t *testing.T) {
+	withQuota(t, actors.Quota{Leases: 2}, func(t *testing.T, c *client.Client, _ *atomic.Int64) {
+		g, _ := startWork(t, c, claims("a b")...)
+		startRun(t.Context(), c, client.Job{Locks: claims("c")}) // the child is behind it
+		time.Sleep(time.Second)
+		child := startRun(g.Context(), c, client.Job{Locks: claims("c"), Wait: 2 * time.Minute})
+		for range 4 {
+			time.Sleep(29 * time.Second)
+			wantError(t, run(t.Context(), c, claims("d", client.NoWait()), noWork), client.ErrLimitExceeded)
+		}
+		wantMessage(t, <-child, "nested.*leases quota")
+	})
+}
+
+func TestSkippedJobsSpeedUpAfterARefusal(t *testing.T) {
+	withQuota(t, actors.Quota{Leases: 300}, func(t *testing.T, c *client.Client, _ *atomic.Int64) {
+		locks := []client.Claim{client.Lock("a", client.Once("v")), client.Lock("b")}
+		check(t, run(t.Context(), c, locks, noWork))
+		_, finish := startWork(t, c, manyLocks("full", 300)...)
+		var results []<-chan error
+		for range 500 {
+			results = append(results, startRun(t.Context(), c, client.Job{Locks: locks}))
+		}
+		time.Sleep(time.Second)
+		check(t, finish())
+		wantBetween(t, "the time for all jobs", elapsed(func() {
+			for _, result := range results {
+				check(t, <-result)
+			}
+		}), 0, 400*time.Millisecond)
+	})
+}
+
+func TestOutageAfterARefusalIsNoFullQuota(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		outlastDeadLetters(t)
+		engine := startEngineOn(t, newSystem(), actors.Config{Quota: actors.Quota{Sessions: 1}})
+		link, c := newLink(t, transportOf(engine))
+		open(t, c, "other")
+		refused := startRun(t.Context(), c, client.Job{Wait: time.Minute})
+		link.dropRequests.Store(true)
+		behind := startRun(t.Context(), c, client.Job{Wait: 30 * time.Second})
+		for _, err := range []error{<-behind, <-refused} {
+			wantError(t, err, context.DeadlineExceeded)
+			wantOtherError(t, err, client.ErrLimitExceeded)
+		}
+	})
+}
+
+func TestFullQuotaIsNoConflictEvenIfTheLockWasBusy(t *testing.T) {
+	withQuota(t, actors.Quota{Sessions: 2}, func(t *testing.T, c *client.Client, _ *atomic.Int64) {
+		startWork(t, c, claims("L")...)
+		var results []<-chan error
+		for i := range 3 {
+			results = append(results, startRun(t.Context(), c, client.Job{
+				Locks: claims("L"), Wait: time.Duration(5-i) * time.Second,
+			}))
+		}
+		wantError(t, <-results[0], client.ErrLocked)
+		for _, result := range results[1:] {
+			err := <-result
+			wantError(t, err, client.ErrLimitExceeded)
+			wantOtherError(t, err, client.ErrLocked)
+		}
+	})
+}

@@ -93,7 +93,7 @@ func (r *runner) run(ctx context.Context) (err error) {
 	defer func() {
 		if r.session != nil {
 			err = joinLoss(err, r.closeSession())
-			r.client.backlog.End()
+			r.client.backlog.End(r.result.Started)
 		}
 	}()
 
@@ -152,8 +152,8 @@ func (r *runner) begin(ctx context.Context) (*Group, error) {
 			r.returnToBacklog(w, refusal)
 			continue
 		}
-		r.place.Leave()
 		if errors.Is(err, ErrDeadlock) {
+			r.place.Leave()
 			r.pauseAsVictim(waitCtx, err)
 			if failure, ok := errors.AsType[*AcquireError](err); ok {
 				w.busy(failure.Lock, failure.Response) // a victim's request may never be seen in its queue
@@ -177,7 +177,7 @@ func (r *runner) begin(ctx context.Context) (*Group, error) {
 // returnToBacklog makes the job wait for a quota. It closes the job's session, which might use up the
 // room that an older job is waiting for.
 func (r *runner) returnToBacklog(w *wait, refusal error) {
-	w.refused(refusal)
+	w.heldBack(backlog.Obstacle{Quota: refusal, Until: time.Now().Add(backlog.RefusalLifetime)})
 	if r.session != nil {
 		_ = r.closeSession() // it has no lease that the work depends on
 	}
@@ -241,13 +241,13 @@ func (r *runner) attempt(ctx, waitCtx context.Context, w *wait) (*Group, error) 
 // acquire adds the job's locks to the empty group g, with one request (N15).
 func (r *runner) acquire(ctx context.Context, g *Group, w *wait) error {
 	if len(r.job.Locks) > 0 {
-		queued := func(lock string) { r.place.Queued(lock, time.Now().Add(w.maxSilence)) }
+		queued := func(lock string) { r.place.Queued(lock, w.currentUntil()) }
 		a := &acquisition{claims: r.job.Locks, wait: w, onQueue: queued, prompt: r.place.Sending()}
 		if _, err := g.acquire(ctx, a); err != nil {
 			return err
 		}
 	}
-	r.place.Granted()
+	r.place.Granted(w.currentUntil())
 	return nil
 }
 

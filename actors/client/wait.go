@@ -22,14 +22,10 @@ type wait struct {
 	session string       // the name
 	start   time.Time
 
-	// The lock that was last found busy, if any, and the response that said so.
-	busyLock     string
-	busyResponse *pb.AcquireResponse
-	busyUntil    time.Time // after that, the service may be down
+	obstacle backlog.Obstacle    // the latest
+	response *pb.AcquireResponse // that has reported it, if it was to this caller
 	// maxSilence is how long a response counts as current. It covers three polls.
 	maxSilence time.Duration
-	// quota is the refusal that keeps the caller out of the service, or nil.
-	quota error
 
 	longLock string // the lock that was busy after longWait, or empty
 }
@@ -51,30 +47,21 @@ func (w *wait) limit(timeout time.Duration, hasOnWait bool) time.Duration {
 	return min(timeout, max(0, longWait-time.Since(w.start)))
 }
 
+// currentUntil returns until when a response that arrives now counts as current.
+func (w *wait) currentUntil() time.Time { return time.Now().Add(w.maxSilence) }
+
 // busy notes that the service has reported a lock as unavailable.
 func (w *wait) busy(lock string, resp *pb.AcquireResponse) {
-	w.busyLock = lock
-	w.busyResponse = resp
-	w.busyUntil = time.Now().Add(w.maxSilence)
-	w.quota = nil
+	w.obstacle = backlog.Obstacle{Lock: lock, Until: w.currentUntil()}
+	w.response = resp
 }
 
-// heldBack notes why the caller has had to wait in the backlog.
+// heldBack notes why the caller has had to wait in the backlog, if that is known.
 func (w *wait) heldBack(o backlog.Obstacle) {
-	if o.Lock != "" {
-		w.busyLock = o.Lock
-		w.busyResponse = nil
-		w.busyUntil = o.BusyUntil
+	if !o.Until.IsZero() {
+		w.obstacle = o
+		w.response = nil
 	}
-	if o.Quota != nil {
-		w.quota = o.Quota
-	}
-}
-
-// refused notes that the caller has to wait for a quota, and so not for a lock.
-func (w *wait) refused(refusal error) {
-	w.busyLock = ""
-	w.quota = refusal
 }
 
 // queued reports that the request for c is waiting in its queue.
@@ -111,18 +98,15 @@ func (w *wait) succeeded(leases []*Lease) {
 // ErrLocked. It returns any other error as it is, because an interrupted job must not pass for one
 // that was turned away.
 func (w *wait) annotate(err error) error {
-	isBusy := w.busyLock != "" && !time.Now().After(w.busyUntil)
-	if !errors.Is(err, context.DeadlineExceeded) || !isBusy && w.quota == nil {
+	o := w.obstacle
+	if !errors.Is(err, context.DeadlineExceeded) || time.Now().After(o.Until) {
 		return err
 	}
 	if failure, ok := errors.AsType[*AcquireError](err); ok {
 		err = failure.Err
 	}
-	if w.quota != nil {
-		err = fmt.Errorf("%w: %w", err, w.quota)
+	if o.Quota != nil {
+		return fmt.Errorf("%w: %w", err, o.Quota)
 	}
-	if !isBusy {
-		return err
-	}
-	return &AcquireError{Lock: w.busyLock, Response: w.busyResponse, Err: fmt.Errorf("%w: %w", err, ErrLocked)}
+	return &AcquireError{Lock: o.Lock, Response: w.response, Err: fmt.Errorf("%w: %w", err, ErrLocked)}
 }

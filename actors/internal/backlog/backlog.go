@@ -84,7 +84,7 @@ type lockState struct {
 	// ahead is the number of requests that are older than the oldest held job. It is the lock's key in
 	// Backlog.holding, so only refresh may change it.
 	ahead     int
-	busyUntil time.Time // see Job.Queued
+	busyUntil time.Time // see Obstacle.Until
 }
 
 const btreeDegree = 8
@@ -144,23 +144,23 @@ func (b *Backlog) dispatch() {
 	for {
 		b.releaseHeld()
 		j, ok := b.ready.Min()
-		if !ok || b.starting == b.maxStarting {
-			break
-		}
-		if l := b.crowdedLock(j); l != nil {
-			b.unqueue(j)
-			b.hold(j, l)
-			continue
-		}
-		if !j.spec.Urgent && !b.quota.isOpen() {
+		if !ok || !b.hasRoomFor(j) {
 			break
 		}
 		b.unqueue(j)
-		b.start(j)
+		if l := b.crowdedLock(j); l != nil {
+			b.hold(j, l)
+		} else {
+			b.start(j)
+		}
 	}
 	if b.ready.Len() == 0 && b.starting == 0 {
 		b.quota.lift() // no job is waiting for the quota any more
 	}
+}
+
+func (b *Backlog) hasRoomFor(j *Job) bool {
+	return b.starting < b.maxStarting && (j.spec.Urgent || b.quota.isOpen())
 }
 
 // releaseHeld makes the oldest held job of each lock ready, unless the lock is still crowded.
@@ -200,8 +200,9 @@ func (b *Backlog) crowdedLock(j *Job) *lockState {
 	return worst
 }
 
-// enqueue adds a job that is in no queue.
+// enqueue adds a job that is in no queue, and forgets its last request.
 func (b *Backlog) enqueue(j *Job) {
+	b.count(j, "")
 	j.admitted = make(chan struct{})
 	if !j.spec.Ordered {
 		b.makeReady(j)
@@ -326,6 +327,12 @@ func (b *Backlog) count(j *Job, name string) {
 		l.requests = slices.Insert(l.requests, l.requestsBefore(j), j.arrival)
 		b.requests++
 		b.refresh(l)
+	}
+}
+
+func (b *Backlog) markBusy(name string, until time.Time) {
+	if l := b.locks[name]; l != nil && until.After(l.busyUntil) {
+		l.busyUntil = until
 	}
 }
 

@@ -84,7 +84,7 @@ func TestJobsAreHeldABoundedNumberOfTimes(t *testing.T) {
 		for queue = append(queue, f.queueAll(atPool)...); len(queue) > 0; {
 			n := min(len(queue), 16)
 			for _, j := range queue[:n] {
-				j.Granted()
+				j.Granted(time.Now())
 			}
 			queue = append(queue[n:], f.queueAll(atPool)...)
 		}
@@ -110,12 +110,12 @@ func TestOldestJobTriesAloneAfterARefusal(t *testing.T) {
 		burst := want("at first", maxStarting)
 		f.refuse(burst[:100])
 		for _, j := range burst[100:] {
-			j.Granted()
+			j.Granted(time.Now())
 		}
 		want("after the successes of an earlier round", 0)
 
-		f.End()
-		f.End()
+		f.End(true)
+		f.End(true)
 		oldest := want("after two jobs have ended", 1)
 		if oldest[0] != burst[0] {
 			t.Fatalf("job %d tries first", oldest[0].arrival)
@@ -133,11 +133,11 @@ func TestOldestJobTriesAloneAfterARefusal(t *testing.T) {
 		time.Sleep(maxPause)
 		for n := 1; n <= maxStarting; n *= 2 {
 			for _, j := range want("after all have got in", n) {
-				j.Granted()
+				j.Granted(time.Now())
 			}
 		}
 		for _, j := range want("once the quota is forgotten", maxStarting) {
-			j.Granted()
+			j.Granted(time.Now())
 		}
 		if f.quota.isLimited() {
 			t.Fatal("the jobs are still paced")

@@ -49,22 +49,23 @@ const (
 //
 //	Wait ─▶ Sending ─▶ Queued (after each poll) ─▶ Granted
 //
-// and can end at any point with Leave, or after Wait with Refused. If the job still has its session,
-// the next attempt begins at Sending. The methods must not be called concurrently.
+// and can end at any point with Leave, or after Wait with Refused. A job that starts over without
+// either keeps younger jobs from taking its place meanwhile. If it still has its session, the next
+// attempt begins at Sending. The methods must not be called concurrently.
 type Job struct {
 	backlog *Backlog
 	spec    Spec
 	arrival uint64 // a lower number is older
 
 	// The remaining fields are guarded by backlog.mu.
-	state     state
-	admitted  chan struct{} // closed when it starts
-	since     time.Time     // when this attempt began to wait
-	waitedAt  string        // the lock at which this attempt has last waited in the process, if any
-	countedAt string        // the lock whose requests include the job's, if any
-	round     int           // of the quota gate, when the job passed it
-	prompt    bool          // see Sending
-	warned    bool          // about a quota
+	state      state
+	admitted   chan struct{} // closed when it starts
+	since      time.Time     // when this attempt began to wait
+	waitedAt   string        // the lock at which this attempt has last waited in the process, if any
+	countedAt  string        // the lock whose requests include the job's, if any
+	round      int           // of the quota gate, when the job passed it
+	prompt     bool          // see Sending
+	wasRefused bool
 }
 
 // NewJob returns a job that is younger than all others.
@@ -125,36 +126,38 @@ func (j *Job) checkStall() (time.Duration, error) {
 	if stalledFor < maxStall {
 		return maxStall - stalledFor, nil
 	}
-	if j.state == starting || !b.quota.isLimited() || b.crowdedLock(j) != nil {
+	if !b.quota.isPaused() || b.crowdedLock(j) != nil {
+		return maxStall, nil
+	}
+	// Nested jobs give up one at a time, because those behind a wide one may well fit.
+	if first, ok := b.ready.Min(); !ok || first != j && first.spec.Depth > 0 {
 		return maxStall, nil
 	}
 	return 0, fmt.Errorf("%w: %w", ErrStalled, b.quota.refusal)
 }
 
-// An Obstacle is what has kept a job in the backlog.
+// An Obstacle is a reason to wait that the service has reported: a busy lock or a full quota. The
+// zero value is none.
 type Obstacle struct {
-	// Lock is the last one at which the job has waited behind others, if the service had reported it as
-	// busy. That report is current until BusyUntil.
-	Lock      string
-	BusyUntil time.Time
-	// Quota is the latest refusal of any job, while a quota slows the jobs down.
-	Quota error
+	Lock  string
+	Quota error // the refusal
+	// Until is when the report stops being current. After that, the service may be down.
+	Until time.Time
 }
 
-// Obstacle returns what has kept the job waiting. Call it after Wait.
+// Obstacle returns what has kept the job waiting, as far as other jobs have learned it. Call it after
+// Wait.
 func (j *Job) Obstacle() Obstacle {
 	b := j.backlog
 	b.lock()
 	defer b.unlock()
-	var o Obstacle
+	if b.quota.isLimited() && !j.spec.Urgent && b.crowdedLock(j) == nil {
+		return Obstacle{Quota: b.quota.refusal, Until: b.quota.refusedAt.Add(RefusalLifetime)}
+	}
 	if l := b.locks[j.waitedAt]; l != nil && !l.busyUntil.IsZero() {
-		o.Lock = l.name
-		o.BusyUntil = l.busyUntil
+		return Obstacle{Lock: l.name, Until: l.busyUntil}
 	}
-	if !j.spec.Urgent {
-		o.Quota = b.quota.refusal
-	}
-	return o
+	return Obstacle{}
 }
 
 // Sending notes that the job has a session, and is about to ask for its locks. It reports whether
@@ -171,31 +174,31 @@ func (j *Job) Sending() (prompt bool) {
 	return false
 }
 
-// Queued notes that the job's request is waiting for a lock in the service. Jobs in the backlog send
-// no requests, so they take that lock to be busy until the given time. After that, they cannot tell
-// it from an outage.
+// Queued notes that the job's request is waiting for a lock in the service. until is that of the
+// [Obstacle] for the jobs behind it.
 func (j *Job) Queued(lock string, until time.Time) {
 	b := j.backlog
 	b.lock()
 	defer b.unlock()
 	b.count(j, lock)
-	if l := b.locks[lock]; l != nil && until.After(l.busyUntil) {
-		l.busyUntil = until
-	}
+	b.markBusy(lock, until)
 	j.accept()
 }
 
-// Granted ends the attempt of a job that has its locks.
-func (j *Job) Granted() {
+// Granted ends the attempt of a job that has its locks. until is as for Queued.
+func (j *Job) Granted(until time.Time) {
 	b := j.backlog
 	b.lock()
 	defer b.unlock()
 	b.progressAt = time.Now()
+	if j.spec.Ordered { // jobs with little work keep a lock busy without ever being queued
+		b.markBusy(j.spec.First, until)
+	}
 	j.accept()
 	b.count(j, "")
 }
 
-// accept notes that the job is in the service. The caller must hold mu.
+// accept lets other jobs go on, if j is starting. The caller must hold mu.
 func (j *Job) accept() {
 	b := j.backlog
 	if j.state != starting {
@@ -221,12 +224,11 @@ func (j *Job) requeue(refusal error) bool {
 	defer b.unlock()
 	b.quota.refused(j.round, refusal, b.endPause)
 	b.settle(j)
-	b.count(j, "")
 	b.enqueue(j)
-	if j.warned {
+	if j.wasRefused {
 		return false
 	}
-	j.warned = true
+	j.wasRefused = true
 	return isLogDue(&b.quotaLoggedAt)
 }
 
@@ -241,18 +243,22 @@ func (j *Job) Leave() {
 	b := j.backlog
 	b.lock()
 	defer b.unlock()
-	if j.state == starting {
-		b.quota.abandoned(j.round)
+	if j.state == ready && j.wasRefused {
+		b.quota.resume() // the next job may need less room
 	}
+	j.accept()
 	b.settle(j)
 	b.passTurn(j)
 	b.count(j, "")
 }
 
-// End notes that a job has ended and closed its session, which makes room in the quotas.
-func (b *Backlog) End() {
+// End notes that a job has ended and closed its session, which makes room in the quotas. worked says
+// whether its work had begun.
+func (b *Backlog) End(worked bool) {
 	b.lock()
 	defer b.unlock()
-	b.progressAt = time.Now()
+	if worked {
+		b.progressAt = time.Now()
+	}
 	b.quota.ended()
 }

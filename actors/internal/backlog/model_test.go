@@ -95,8 +95,14 @@ func (m *model) step() {
 	case p == 6:
 		time.Sleep(time.Second)
 		synctest.Wait()
-	case p == 7: // it starts over later
-		m.leave(m.pick())
+	case p == 7: // it starts over
+		if j := m.pick(); j.phase == queued {
+			j.lock = ""
+			j.phase = waiting
+			j.signal = j.join()
+		} else {
+			m.leave(j)
+		}
 	case p == 8: // it times out or is stopped, perhaps just as it has been admitted
 		j := m.pick()
 		m.leave(j)
@@ -154,7 +160,7 @@ func (m *model) advance(j *modelJob) {
 		j.phase = queued
 		j.Queued(j.lock, time.Now())
 	default:
-		j.Granted()
+		j.Granted(time.Now())
 		m.remove(j)
 	}
 }

@@ -12,6 +12,10 @@ const (
 	maxPause = 10 * time.Second
 )
 
+// RefusalLifetime is how long a refusal explains why a job waits. The backlog tries again sooner, so
+// after that time the service may be down.
+const RefusalLifetime = 2 * maxPause
+
 // A quotaGate paces the jobs after the service has refused one because a quota is full. The client
 // cannot know how much room there is, because other processes share the quota. So it probes, as TCP
 // does in slow start:
@@ -26,7 +30,8 @@ const (
 //
 // The zero value is unlimited.
 type quotaGate struct {
-	refusal error // the latest, or nil while the gate is unlimited
+	refusal   error // the latest, or nil while the gate is unlimited
+	refusedAt time.Time
 	// round counts the pauses. The jobs that were admitted before the latest say nothing about the room
 	// that there is now.
 	round     int
@@ -43,6 +48,8 @@ func (g *quotaGate) isLimited() bool { return g.refusal != nil }
 
 func (g *quotaGate) isOpen() bool { return !g.isLimited() || g.allowance > 0 }
 
+func (g *quotaGate) isPaused() bool { return g.timer != nil }
+
 // admit lets a job through the open gate, and returns its round.
 func (g *quotaGate) admit() int {
 	if g.isLimited() {
@@ -51,7 +58,7 @@ func (g *quotaGate) admit() int {
 	return g.round
 }
 
-// accepted notes that a job has got in, which lets two more try.
+// accepted notes that a job has not been refused, which lets two more try.
 func (g *quotaGate) accepted(round int) {
 	if !g.isLimited() || round != g.round {
 		return
@@ -63,13 +70,6 @@ func (g *quotaGate) accepted(round int) {
 	}
 }
 
-// abandoned notes that a job has given up without a response, so another may try in its place.
-func (g *quotaGate) abandoned(round int) {
-	if g.isLimited() && round == g.round {
-		g.allowance++
-	}
-}
-
 // refused pauses the gate, unless the job is from an earlier round. When the pause is over, a timer
 // calls expire, which must call resume.
 func (g *quotaGate) refused(round int, refusal error, expire func()) {
@@ -77,6 +77,7 @@ func (g *quotaGate) refused(round int, refusal error, expire func()) {
 		return
 	}
 	g.refusal = refusal
+	g.refusedAt = time.Now()
 	g.round++
 	g.allowance = 0
 	g.pause = min(max(2*g.pause, minPause), maxPause)
@@ -94,7 +95,7 @@ func (g *quotaGate) ended() {
 
 // resume lets one job try, if the gate is paused.
 func (g *quotaGate) resume() {
-	if g.timer == nil {
+	if !g.isPaused() {
 		return
 	}
 	g.timer.Stop()
