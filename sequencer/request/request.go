@@ -26,7 +26,7 @@ const (
 	Session
 	// Reserved marks a request that renews or ends a session, lease or request. Such requests have
 	// their own capacity, so they do not wait for the user's other requests. The retry of an
-	// acquire also qualifies, but only the sequencer can recognize one.
+	// acquire has its own capacity too, but only the sequencer can recognize one.
 	Reserved
 	// Store marks a request that changes the store, and may be large.
 	Store

@@ -30,7 +30,7 @@ type Config struct {
 
 // A Queue holds the calls that wait for a proposal. It is not safe for concurrent use.
 //
-// Calls wait in lanes, three per user. Every lane with calls gets an equal share of the next
+// Calls wait in lanes, four per user. Every lane with calls gets an equal share of the next
 // proposal, so a call never waits for the backlog of another lane:
 //
 //	etl  reserved  k                 ─┐
@@ -64,6 +64,7 @@ type account struct {
 
 	// See laneFor for which calls wait where.
 	reserved lane
+	polls    lane
 	regular  lane
 	reads    lane
 
@@ -115,7 +116,7 @@ func (q *Queue) Add(call *Call) {
 	l.bytes += call.size
 
 	r := call.Request.GetAcquire()
-	isNewAcquire := r != nil && l == &user.regular // a retry is in the reserved lane
+	isNewAcquire := r != nil && l == &user.regular // a retry is in the lane of polls
 	if isNewAcquire {
 		if session, ok := q.machine.Session(r.SessionId); ok && session.User == user.name {
 			call.pending = true
@@ -143,12 +144,16 @@ func (q *Queue) bindAccount(call *Call) *account {
 }
 
 // laneFor returns the lane in which a call waits. The calls that renew or end something have a lane
-// of their own, so that a backlog of the user's other calls cannot make a session expire.
+// of their own, so that a backlog of the user's other calls cannot make a session expire. Polls
+// keep waiting sessions alive, so they must not wait behind new work either. But there may be
+// thousands of them, and they must not delay the keepalives of the sessions that hold leases.
 func (q *Queue) laneFor(call *Call) *lane {
 	req := call.Request
 	switch {
-	case request.Is(req, request.Reserved), q.IsRetry(req.GetAcquire()), request.IsProbe(req):
+	case request.Is(req, request.Reserved), request.IsProbe(req):
 		return &call.account.reserved
+	case q.IsRetry(req.GetAcquire()):
+		return &call.account.polls
 	case request.Is(req, request.Query):
 		return &call.account.reads
 	}

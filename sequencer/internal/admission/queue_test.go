@@ -109,6 +109,24 @@ func TestRetryOfAnAcquireHasReservedCapacity(t *testing.T) {
 	h.wantNext(fresh, retry)
 }
 
+func TestPollsDoNotDelayAKeepAlive(t *testing.T) {
+	const polls = 4 * maxLaneCost
+	h := newHarness(t, access.Quota{InFlight: polls})
+	h.fleet.Acquire("s", "L")
+	for range polls {
+		h.add("", "acquire{session_id:'s' seq:1 lock:'L'}")
+	}
+	want := Usage{Limit: "in_flight", Used: polls, Max: polls}
+	if got := h.Usage(); !slices.Contains(got, want) {
+		t.Errorf("got the usage %v, want it to contain %v", got, want)
+	}
+	keepAlive := h.add("", "keep_alive{session_id:'s'}")
+	h.wantLimits()
+	if !slices.Contains(h.Next(), keepAlive) {
+		t.Error("the keepalive is not in the next proposal")
+	}
+}
+
 func TestQuotaCountsTheStateAndTheProposal(t *testing.T) {
 	h := newHarness(t, access.Quota{Leases: 2})
 	h.fleet.Acquire("s", "A")

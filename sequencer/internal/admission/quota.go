@@ -171,7 +171,7 @@ func (q *Queue) Usage() []Usage {
 	var all []Usage
 	for name, user := range q.accounts {
 		u := q.machine.Usage(name)
-		inFlight := max(user.reserved.inFlight, user.regular.inFlight, user.reads.inFlight)
+		inFlight := max(user.reserved.inFlight, user.polls.inFlight, user.regular.inFlight, user.reads.inFlight)
 		all = append(all,
 			Usage{User: name, Limit: "sessions", Used: u.Sessions, Max: user.quota.Sessions},
 			Usage{User: name, Limit: "leases", Used: u.Leases, Max: user.quota.Leases},
