@@ -17,6 +17,7 @@ import (
 	"io"
 	"net/http"
 	"slices"
+	"sync"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protodelim"
@@ -62,15 +63,15 @@ type Config struct {
 
 // A Forwarder sends calls to the leader. It is safe for concurrent use.
 type Forwarder struct {
-	config     Config
-	keepAlives *keepAliveBatcher
-	uploading  chan struct{} // a semaphore that is held while a large request is sent
+	config    Config
+	batcher   *batcher
+	uploading chan struct{} // a semaphore that is held while a large request is sent
 }
 
 // New returns a forwarder.
 func New(config Config) *Forwarder {
 	f := &Forwarder{config: config, uploading: make(chan struct{}, 1)}
-	f.keepAlives = newKeepAliveBatcher(f.forward)
+	f.batcher = newBatcher(f.forward)
 	return f
 }
 
@@ -91,8 +92,8 @@ func (f *Forwarder) Forward(calls []*sequencer.Call) bool {
 		}
 		batch := calls[:n]
 		calls = calls[n:]
-		if !f.keepAlives.add(batch, access.WithDefaults(user.Quota, f.config.Quota).InFlight) {
-			go f.forward(batch)
+		if !f.batcher.add(batch, access.WithDefaults(user.Quota, f.config.Quota).InFlight) {
+			go f.forward(batch, func() {})
 		}
 	}
 	return true
@@ -102,8 +103,11 @@ func (f *Forwarder) isFollowing(view *node.View) bool {
 	return view.Leader.ID != 0 && view.Leader.ID != f.config.Self
 }
 
-// forward sends the calls of one user to the leader, and answers each of them once.
-func (f *Forwarder) forward(calls []*sequencer.Call) {
+// forward sends the calls of one user to the leader, and answers each of them once. It calls
+// settled once, as soon as all of them are answered or parked.
+func (f *Forwarder) forward(calls []*sequencer.Call, settled func()) {
+	settled = sync.OnceFunc(settled)
+	defer settled()
 	// An invalid request might not even be encodable, and would fail the others.
 	calls = slices.DeleteFunc(calls, func(call *sequencer.Call) bool {
 		err := request.Validate(call.Request)
@@ -124,7 +128,7 @@ func (f *Forwarder) forward(calls []*sequencer.Call) {
 	defer stop()
 	cancelIfAbandoned(ctx, cancel, calls)
 
-	err := f.exchange(ctx, view, calls)
+	err := f.exchange(ctx, view, calls, settled)
 	if err == nil {
 		return
 	}
@@ -164,8 +168,9 @@ func cancelIfAbandoned(ctx context.Context, cancel context.CancelFunc, calls []*
 }
 
 // exchange sends calls and runs their callbacks as responses arrive. It clears each call that it
-// answers, so that a parked call does not keep the others in memory.
-func (f *Forwarder) exchange(ctx context.Context, view *node.View, calls []*sequencer.Call) error {
+// answers, so that a parked call does not keep the others in memory. It calls settled whenever
+// only parked calls are left.
+func (f *Forwarder) exchange(ctx context.Context, view *node.View, calls []*sequencer.Call, settled func()) error {
 	response, err := f.send(ctx, view, calls)
 	if err != nil {
 		return err
@@ -174,7 +179,11 @@ func (f *Forwarder) exchange(ctx context.Context, view *node.View, calls []*sequ
 
 	const bufferBytes = 512 // a parked call keeps its buffer
 	in := bufio.NewReaderSize(response, bufferBytes)
+	parked := make(map[uint32]bool) // by index
 	for unanswered := len(calls); unanswered > 0; {
+		if len(parked) == unanswered {
+			settled()
+		}
 		item := new(pb.BatchResponse_Item)
 		if err := (protodelim.UnmarshalOptions{MaxSize: maxBodyBytes}).UnmarshalFrom(in, item); err != nil {
 			return err
@@ -185,9 +194,13 @@ func (f *Forwarder) exchange(ctx context.Context, view *node.View, calls []*sequ
 		call := calls[item.Index]
 		if item.Response != nil {
 			calls[item.Index] = nil
+			delete(parked, item.Index)
 			unanswered--
 			call.Reply(item.Response)
-		} else if call.Parked != nil {
+			continue
+		}
+		parked[item.Index] = true
+		if call.Parked != nil {
 			call.Parked()
 		}
 	}

@@ -5,17 +5,21 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
 const (
-	// A shared batch has at most maxSharedKeepAlives calls, which keeps it below largeRequestBytes.
+	// A shared batch has at most maxSharedCalls calls, and at most largeRequestBytes.
 	// Sessions with more than maxSharedLeases leases are not held, because their responses are large.
-	maxSharedKeepAlives = 128
-	maxSharedLeases     = 8
-	// The leader is behind if it has not answered maxUnansweredBatches batches of a user.
+	maxSharedCalls  = 128
+	maxSharedLeases = 8
+	// framingBytes is the most that a shared batch adds to the size of a request.
+	framingBytes = 3
+	// The leader is behind if it has not answered maxUnansweredBatches batches of a queue.
 	maxUnansweredBatches = 4
 
 	// A follower remembers at most maxHoldableSessions sessions, each for at most maxHoldableTime.
@@ -24,66 +28,92 @@ const (
 	maxHoldableTime     = 30 * time.Second
 )
 
-// A keepAliveBatcher lets a follower forward the keepalives of one user's sessions in shared
-// batches, instead of with one call to the leader each (N2). It is safe for concurrent use.
+// A batcher lets a follower forward the single calls of one user's sessions in shared batches (N2).
+// Each batch is a stream on the connection that Raft uses too, and costs far more than a call. A
+// batcher is safe for concurrent use.
 //
 // A keepalive may wait only if its session has plenty of time left. A follower's engine has no
 // clock, so the batcher learns that from the response to the session's previous keepalive.
 //
-// Other keepalives, and the probes of clients that look for a member, are urgent. They leave at
+// Other calls, including the probes of clients that look for a member, are urgent. They leave at
 // once and take the batch with them. If the leader is behind, they leave together when it next
 // responds: after an election all calls of a fleet are urgent, and they must not cost the most when
 // the members can least afford it.
-type keepAliveBatcher struct {
-	// forward sends calls to the current leader, and returns when it has responded to all of them.
-	forward func([]*sequencer.Call)
+type batcher struct {
+	// forward sends calls to the current leader. It calls settled once, when the leader has answered
+	// or parked all of them.
+	forward func(calls []*sequencer.Call, settled func())
 
 	mu       sync.Mutex
-	holdable map[string]time.Time  // by session ID: until when its next keepalive may be held
-	swept    time.Time             // when expired entries were last removed from holdable
-	users    map[string]*userQueue // by name
+	holdable map[string]time.Time // by session ID: until when its next keepalive may be held
+	swept    time.Time            // when expired entries were last removed from holdable
+	queues   map[queueKey]*queue
 }
 
-// A userQueue holds the next batch of one user.
-type userQueue struct {
+// A queueKey identifies the calls that may share a batch.
+type queueKey struct {
+	user  string
+	local bool // the calls come from an embedded client, whatever the name of its user
+	// The leader responds to a batch as a whole, so the calls of its reserved lane have their own.
+	// Otherwise a keepalive's response would wait for a backlog of acquires.
+	reserved bool
+}
+
+// A queue holds the next batch for one key.
+type queue struct {
 	calls      []*sequencer.Call
+	bytes      int         // the size of their batch
 	urgent     bool        // whether any of the calls is urgent
 	timer      *time.Timer // sends the calls after sequencer.KeepAliveHold
-	unanswered int         // the batches that await a response
+	unanswered int         // the batches with calls that are neither answered nor parked
 }
 
-func newKeepAliveBatcher(forward func([]*sequencer.Call)) *keepAliveBatcher {
-	return &keepAliveBatcher{
+func newBatcher(forward func(calls []*sequencer.Call, settled func())) *batcher {
+	return &batcher{
 		forward:  forward,
 		holdable: make(map[string]time.Time),
-		users:    make(map[string]*userQueue),
+		queues:   make(map[queueKey]*queue),
 	}
 }
 
-// add takes over calls if they are a single keepalive or probe, and reports whether it did.
-// Otherwise the caller must forward them. A batch reaches the leader all at once, so it stays well
-// below inFlight, the user's limit.
-func (b *keepAliveBatcher) add(calls []*sequencer.Call, inFlight int) bool {
+// add takes over calls if they are a probe or a single small call of a session, and reports whether
+// it did. Otherwise the caller must forward them. A batch reaches the leader all at once, so it stays
+// well below inFlight, the user's limit.
+func (b *batcher) add(calls []*sequencer.Call, inFlight int) bool {
 	call := calls[0]
 	probe := request.IsProbe(call.Request)
-	shareable := probe || call.Request.GetKeepAlive() != nil
+	shareable := probe || request.Is(call.Request, request.Session)
 	if len(calls) > 1 || !shareable {
 		return false
+	}
+	size := proto.Size(call.Request) + framingBytes
+	if size > largeRequestBytes {
+		return false
+	}
+	key := queueKey{
+		user:     call.User.Name,
+		local:    call.User == localUser,
+		reserved: probe || request.Is(call.Request, request.Reserved),
 	}
 
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	q := b.users[call.User.Name]
+	q := b.queues[key]
 	if q == nil {
-		q = new(userQueue)
-		b.users[call.User.Name] = q
+		q = new(queue)
+		b.queues[key] = q
 	}
-	if probe || !b.canWait(call) {
+	// A large batch would have to take turns with the uploads of other users.
+	if q.bytes+size > largeRequestBytes {
+		b.send(q)
+	}
+	if call.Request.GetKeepAlive() == nil || !b.canWait(call) {
 		q.urgent = true
 	}
 	q.calls = append(q.calls, call)
+	q.bytes += size
 
-	full := len(q.calls) >= min(maxSharedKeepAlives, inFlight/4)
+	full := len(q.calls) >= min(maxSharedCalls, inFlight/4)
 	leaderIsBehind := q.unanswered >= maxUnansweredBatches
 	if full || (q.urgent && !leaderIsBehind) {
 		b.send(q)
@@ -99,7 +129,7 @@ func (b *keepAliveBatcher) add(calls []*sequencer.Call, inFlight int) bool {
 
 // canWait reports whether a keepalive may be held, and arranges to learn from its response. The
 // caller must hold mu.
-func (b *keepAliveBatcher) canWait(call *sequencer.Call) bool {
+func (b *batcher) canWait(call *sequencer.Call) bool {
 	sessionID := call.Request.GetKeepAlive().SessionId
 	received := time.Now()
 	reply := call.Reply
@@ -114,7 +144,7 @@ func (b *keepAliveBatcher) canWait(call *sequencer.Call) bool {
 }
 
 // send forwards the calls of a queue in the background. The caller must hold mu.
-func (b *keepAliveBatcher) send(q *userQueue) {
+func (b *batcher) send(q *queue) {
 	calls := q.calls
 	if len(calls) == 0 {
 		return
@@ -122,21 +152,20 @@ func (b *keepAliveBatcher) send(q *userQueue) {
 	if q.timer != nil {
 		q.timer.Stop()
 	}
-	*q = userQueue{unanswered: q.unanswered + 1}
-	go func() {
-		b.forward(calls)
+	*q = queue{unanswered: q.unanswered + 1}
+	go b.forward(calls, func() {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		q.unanswered--
 		if q.urgent {
 			b.send(q)
 		}
-	}()
+	})
 }
 
 // learn records until when a session has enough time left for a keepalive to be held. No lease
 // outlives its session, and the leader stamped the keepalive after this member received it (N4).
-func (b *keepAliveBatcher) learn(sessionID string, received time.Time, resp *pb.Response) {
+func (b *batcher) learn(sessionID string, received time.Time, resp *pb.Response) {
 	leases := resp.GetKeepAlive().GetLeases()
 	var remaining time.Duration
 	for _, l := range leases {

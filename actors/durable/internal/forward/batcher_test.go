@@ -4,12 +4,14 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/google/uuid"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/sequencer"
@@ -17,9 +19,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// A batcherHarness is a keepAliveBatcher with a fake leader.
+// A batcherHarness is a batcher with a fake leader.
 type batcherHarness struct {
-	*keepAliveBatcher
+	*batcher
 	leases  []*pb.Lease // of every session
 	latency time.Duration
 
@@ -29,7 +31,8 @@ type batcherHarness struct {
 
 func newBatcherHarness(leases int, remaining time.Duration) *batcherHarness {
 	h := &batcherHarness{leases: slices.Repeat([]*pb.Lease{{Remaining: durationpb.New(remaining)}}, leases)}
-	h.keepAliveBatcher = newKeepAliveBatcher(func(calls []*sequencer.Call) {
+	h.batcher = newBatcher(func(calls []*sequencer.Call, settled func()) {
+		defer settled()
 		h.mu.Lock()
 		h.shared = append(h.shared, fmt.Sprint(calls[0].User.Name, "×", len(calls)))
 		h.mu.Unlock()
@@ -68,7 +71,7 @@ func TestN2_FollowerSharesBatchesPerUser(t *testing.T) {
 		for range 2 {
 			time.Sleep(5 * time.Second)
 			h.shared = nil // only the second round can be held
-			for i := range maxSharedKeepAlives + 2 {
+			for i := range maxSharedCalls + 2 {
 				h.send("etl", fmt.Sprint(i))
 				if i < 3 { // while the other user's batch is open
 					h.send("web", fmt.Sprint("web", i))
@@ -252,5 +255,77 @@ func TestUrgentCallsShareABatchWhileTheLeaderIsBehind(t *testing.T) {
 			t.Errorf("got batches %v, want %v", h.shared, want)
 		}
 		time.Sleep(h.latency)
+	})
+}
+
+func pollRequest(lock string) *pb.Request {
+	acquire := &pb.AcquireRequest{SessionId: uuid.NewString(), Seq: 1, Lock: lock}
+	return &pb.Request{Op: &pb.Request_Acquire{Acquire: acquire}}
+}
+
+// fallBehind forwards as many acquires as leave on their own, and returns the leader's calls.
+func (h *harness) fallBehind() (calls []*sequencer.Call) {
+	for range maxUnansweredBatches {
+		h.submit(pollRequest("L"))
+		calls = append(calls, h.receive(1)...)
+	}
+	return calls
+}
+
+func TestAcquiresShareABatchUntilOneIsParked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		first := h.fallBehind()
+		for range 100 {
+			h.submit(pollRequest("L"))
+		}
+		h.receive(0)
+		first[0].Parked()
+		shared := h.receive(100)
+
+		// An answer to a parked call frees no second slot.
+		answer("granted", first[0])
+		h.submit(pollRequest("L"))
+		h.receive(0)
+		answer("granted", shared[0])
+		for _, call := range shared[1:] {
+			call.Parked()
+		}
+		h.receive(1)
+	})
+}
+
+func TestReservedCallsDoNotWaitForAcquires(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		h.fallBehind()
+		h.submit(pollRequest("L"))
+		h.submit(keepAliveRequest(uuid.NewString()))
+		h.receive(1)
+		renew := &pb.RenewRequest{SessionId: uuid.NewString(), Lock: "L", Token: 1, Ttl: durationpb.New(time.Second)}
+		h.submit(&pb.Request{Op: &pb.Request_Renew{Renew: renew}})
+		h.receive(1)
+	})
+}
+
+func TestSharedBatchIsNeverLarge(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		h.fallBehind()
+		for range 8 {
+			h.submit(pollRequest(strings.Repeat("L", largeRequestBytes/8)))
+		}
+		h.receive(7)
+	})
+}
+
+// The leader never refuses a session to an embedded client, so it must be able to tell them apart.
+func TestEmbeddedClientSharesNoBatchWithAUser(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		h.fallBehind()
+		h.submit(pollRequest("L"))
+		h.forwardCalls(newCalls(&access.User{Name: localUser.Name}, pollRequest("L")))
+		h.receive(1)
 	})
 }
