@@ -144,20 +144,30 @@ func (q *Queue) bindAccount(call *Call) *account {
 }
 
 // laneFor returns the lane in which a call waits. The calls that renew or end something have a lane
-// of their own, so that a backlog of the user's other calls cannot make a session expire. Polls
-// keep waiting sessions alive, so they must not wait behind new work either. But there may be
-// thousands of them, and they must not delay the keepalives of the sessions that hold leases.
+// of their own, so that a backlog of the user's other calls cannot make a session expire.
+//
+// Polls, and the keepalives of sessions without leases, must not wait behind new work either. But
+// there may be thousands of them, so they are kept apart from the sessions with a lease to lose.
 func (q *Queue) laneFor(call *Call) *lane {
 	req := call.Request
 	switch {
+	case q.IsRetry(req.GetAcquire()), q.extendsNoLease(req.GetKeepAlive()):
+		return &call.account.polls
 	case request.Is(req, request.Reserved), request.IsProbe(req):
 		return &call.account.reserved
-	case q.IsRetry(req.GetAcquire()):
-		return &call.account.polls
 	case request.Is(req, request.Query):
 		return &call.account.reads
 	}
 	return &call.account.regular
+}
+
+// extendsNoLease reports whether req, which may be nil, is for an open session without leases.
+func (q *Queue) extendsNoLease(req *pb.KeepAliveRequest) bool {
+	if req == nil {
+		return false
+	}
+	session, ok := q.machine.Session(req.SessionId)
+	return ok && session.Leases == 0
 }
 
 // IsRetry reports whether req, which may be nil, repeats an acquire that has been applied.

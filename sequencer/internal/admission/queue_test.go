@@ -127,6 +127,15 @@ func TestPollsDoNotDelayAKeepAlive(t *testing.T) {
 	}
 }
 
+func TestKeepAlivesOfSessionsWithoutLeasesDoNotFillTheReservedLane(t *testing.T) {
+	h := newHarness(t, access.Quota{InFlight: 1})
+	h.fleet.Acquire("holder", "L")
+	h.fleet.Acquire("waiter", "L")
+	waiter := h.add("", "keep_alive{session_id:'waiter'}")
+	holder := h.add("", "keep_alive{session_id:'holder'}")
+	h.wantNext(waiter, holder)
+}
+
 func TestQuotaCountsTheStateAndTheProposal(t *testing.T) {
 	h := newHarness(t, access.Quota{Leases: 2})
 	h.fleet.Acquire("s", "A")
