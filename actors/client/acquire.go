@@ -281,17 +281,18 @@ var statusErrors = map[pb.AcquireStatus]error{
 }
 
 // firstPollTimeout returns how long the first poll may be parked. The client learns who holds the
-// lock only when a poll returns, so the timeout is shortened in two cases. It is zero if the caller
-// needs to know at once. If ctx has a deadline, it is at most half of the remaining time, so that
-// the error can name the holders.
+// lock only when a poll returns, so the timeout is shortened further in two cases. It is zero if
+// the caller needs to know at once. If ctx has a deadline, it is at most half of the remaining
+// time, so that the error can name the holders.
 func (s *Session) firstPollTimeout(ctx context.Context, atOnce bool) time.Duration {
 	if atOnce {
 		return 0
 	}
+	timeout := s.maxFirstPoll()
 	if deadline, ok := ctx.Deadline(); ok {
-		return min(s.pollTimeout(), max(0, time.Until(deadline)/2))
+		return min(timeout, max(0, time.Until(deadline)/2))
 	}
-	return s.pollTimeout()
+	return timeout
 }
 
 // pollTimeout returns how long the service parks an acquire by default (A2).
@@ -306,6 +307,7 @@ func (s *Session) sendPoll(ctx context.Context, req *pb.AcquireRequest, parked t
 	}
 	c := s.client.transport.NewCall(s.ctx, &pb.Request{Op: &pb.Request_Acquire{Acquire: req}}, s.retryAfter())
 	c.Parked = parked
+	c.Resends = s.client.resends
 	s.mu.Lock()
 	s.poll = c
 	s.mu.Unlock()
@@ -315,6 +317,7 @@ func (s *Session) sendPoll(ctx context.Context, req *pb.AcquireRequest, parked t
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.poll = nil
+	s.pollEnded(r)
 	s.checkDeadlock(req.Seq, r.GetAcquire().GetStatus())
 	return r, err
 }

@@ -54,6 +54,10 @@ type limits struct {
 	// keepAlives is a semaphore that limits the keepalives in progress. When the service falls
 	// behind, further sessions wait here in order, instead of timing out in a queue and retrying.
 	keepAlives chan struct{}
+	// resends is a semaphore that limits the acquires that are being sent again. One pause can
+	// make all polls overdue, and repeating them all would double the load of a service that is
+	// already behind.
+	resends chan struct{}
 }
 
 // newLimits returns the limits for a client that logs to log, which may be nil.
@@ -65,6 +69,7 @@ func newLimits(log *slog.Logger) limits {
 		log:        throttle.Logger(log, throttle.Config{Burst: logBurst, Interval: logInterval}),
 		backlog:    newBacklog(),
 		keepAlives: make(chan struct{}, maxKeepAlives),
+		resends:    make(chan struct{}, maxResends),
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 const (
 	maxKeepAliveInterval = 5 * time.Second
 	maxKeepAlives        = 2048 // in progress, per client
+	maxResends           = 128  // acquires that are being sent again, per client
 	// A timer that fires more than TTL/stallFraction late shows that the process was stalled.
 	stallFraction = 10
 	// Below minDistance, the latency adds little to a failover, so a short TTL is no surprise.
@@ -27,10 +28,15 @@ const (
 type keepAliveState struct {
 	timer     *time.Timer
 	due       time.Time     // when the timer should fire, or zero while a keepalive is in progress
-	succeeded time.Time     // when the last successful keepalive, or OpenSession, was sent
-	latency   time.Duration // until its response
+	succeeded time.Time     // when the last successful keepalive, or its substitute, was sent
+	latency   time.Duration // of the last successful keepalive, or OpenSession
 
-	// These describe the time since then.
+	// While acquire number queuedSeq is polling, its polls substitute for keepalives. Because of
+	// such polls, no keepalive was due before excused. See pollEnded.
+	queuedSeq uint64
+	excused   time.Time
+
+	// These describe the time since succeeded.
 	status func() (time.Duration, error) // of the call in progress, or nil
 	late   time.Duration                 // the longest delay of a timer
 	err    error                         // of the latest call that has failed
@@ -118,9 +124,14 @@ func (s *Session) newKeepAliveCall() *transport.Call {
 	return c
 }
 
-// yieldToKeepAlives waits for the keepalives that are already queued, so that a client which cannot
-// keep up with its sessions opens few more.
+// yieldToKeepAlives waits while the client cannot keep up with the sessions that it has, so that it
+// opens few more. The signs are many overdue polls, and keepalives that wait for their turn.
 func (c *Client) yieldToKeepAlives(ctx context.Context) {
+	for len(c.resends) >= maxResends/2 {
+		if c.isClosing() || !timing.Sleep(ctx, transport.MinRetryAfter) {
+			return
+		}
+	}
 	if len(c.keepAlives) < maxKeepAlives {
 		return
 	}
@@ -132,13 +143,42 @@ func (c *Client) yieldToKeepAlives(ctx context.Context) {
 	}
 }
 
-// sendKeepAlive sends one keepalive and schedules the next (step 2).
-func (s *Session) sendKeepAlive() {
+// maxFirstPoll returns the longest time for which the first poll of an acquire is parked. If polls
+// may substitute for keepalives, it reports that the request is queued well before one is due.
+func (s *Session) maxFirstPoll() time.Duration {
 	s.mu.Lock()
-	s.keepAlive.late = max(s.keepAlive.late, timing.Overdue(s.keepAlive.due))
-	s.keepAlive.due = time.Time{}
-	s.mu.Unlock()
+	defer s.mu.Unlock()
+	if s.pollsMaySubstitute() {
+		return s.pollTimeout() / 5
+	}
+	return s.pollTimeout()
+}
 
+// beginKeepAlive handles the timer, and reports whether the caller must send a keepalive.
+func (s *Session) beginKeepAlive() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	k := &s.keepAlive
+	// A timer that pollEnded resets just as it fires runs twice.
+	isDue := !k.due.IsZero() && !time.Now().Before(k.due)
+	if !isDue || s.ctx.Err() != nil {
+		return false
+	}
+	if s.poll != nil && k.queuedSeq == s.seq {
+		s.scheduleKeepAlive(s.keepAliveInterval())
+		return false
+	}
+	k.late = max(k.late, timing.Overdue(k.due))
+	k.due = time.Time{}
+	return true
+}
+
+// sendKeepAlive sends one keepalive, unless a poll substitutes for it, and schedules the next
+// (step 2).
+func (s *Session) sendKeepAlive() {
+	if !s.beginKeepAlive() {
+		return
+	}
 	select {
 	case s.client.keepAlives <- struct{}{}:
 		defer func() { <-s.client.keepAlives }()
@@ -182,6 +222,48 @@ func (s *Session) logSlowKeepAlive(c *transport.Call) {
 
 // Callers of the following methods must hold mu.
 
+// pollsMaySubstitute reports whether the session can do without keepalives while it is queued.
+//
+// A poll extends the session too (N5). A waiter without leases therefore leaves the capacity that
+// is reserved for keepalives to the sessions that have a lease to lose. If its polls are longer
+// than the keepalive interval, however, it needs keepalives to notice a lost grant in time.
+func (s *Session) pollsMaySubstitute() bool {
+	return len(s.leases) == 0 && s.pollTimeout() <= s.keepAliveInterval()
+}
+
+// pollEnded starts or stops the substitution of polls for keepalives. r is the zero Reply if the
+// poll has failed. Only a request that is known to be queued qualifies, because until then the
+// service may be refusing it, which extends nothing.
+func (s *Session) pollEnded(r transport.Reply) {
+	k := &s.keepAlive
+	queued := r.GetAcquire().GetStatus() == pb.AcquireStatus_ACQUIRE_STATUS_QUEUED
+	substitutes := queued && s.pollsMaySubstitute()
+	hasSubstituted := k.queuedSeq == s.seq
+	if !substitutes && !hasSubstituted {
+		return
+	}
+	if r.Response != nil && r.Sent.After(k.succeeded) {
+		k.succeeded = r.Sent
+		k.late = 0
+		k.err = nil
+		k.previousGap = ""
+	}
+
+	// A grant's deadline counts from when its poll was sent, so the next keepalive does too.
+	delay := max(s.untilKeepAlive(k.succeeded), 0)
+	k.queuedSeq = 0
+	if substitutes {
+		k.queuedSeq = s.seq
+		// The next poll follows at once, unless a callback of OnWait blocks.
+		delay += s.ttl / stallFraction
+	}
+	k.excused = time.Now().Add(delay)
+	inProgress := k.due.IsZero()
+	if !inProgress && s.ctx.Err() == nil {
+		s.scheduleKeepAlive(delay)
+	}
+}
+
 func (s *Session) keepAliveFailed(err error) {
 	k := &s.keepAlive
 	if k.err == nil {
@@ -210,7 +292,7 @@ func (s *Session) describeGap() string {
 	k := &s.keepAlive
 	silence := time.Since(k.succeeded)
 	tolerance := min(s.retryAfter(), s.ttl/stallFraction)
-	if silence <= s.keepAliveInterval()+tolerance {
+	if silence <= s.keepAliveInterval()+tolerance || time.Since(k.excused) <= tolerance {
 		return ""
 	}
 

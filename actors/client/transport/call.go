@@ -65,6 +65,10 @@ type Reply struct {
 type Call struct {
 	// Parked is how long the service may park the request. It may be set before Run.
 	Parked time.Duration
+	// Resends, if set before Run, is a semaphore that limits how many calls are retrying. A call
+	// takes a slot for its second attempt and keeps it until Run returns, so that attempts on a
+	// silent member cannot keep it from trying the next. Without a free slot, it puts the retry off.
+	Resends chan struct{}
 
 	client *Client
 	req    *pb.Request
@@ -81,6 +85,7 @@ type Call struct {
 	late     time.Duration // the longest delay of the timer so far
 	attempts int
 	refusals int       // by an overloaded service
+	hasSlot  bool      // in Resends
 	waiting  bool      // the latest attempt has been sent and has no response
 	race     *race     // nil unless the client is dialed and req is idempotent
 	rejected time.Time // when the endpoints first rejected the client, or zero
@@ -143,6 +148,9 @@ func (c *Call) Run(ctx context.Context) (Reply, error) {
 	defer c.mu.Unlock()
 	if c.timer != nil {
 		c.timer.Stop()
+	}
+	if c.hasSlot {
+		<-c.Resends
 	}
 	if c.reply.Response != nil || c.err != nil {
 		return c.reply, c.err
@@ -275,9 +283,29 @@ func (c *Call) begin() int {
 		c.cancel()
 		return 0
 	}
+	if c.attempts > 0 && !c.mayResend() {
+		// Waiting for a slot would take a goroutine for each of thousands of calls.
+		c.schedule(timing.Jitter(c.retryAfter))
+		return 0
+	}
 	c.waiting = false
 	c.attempts++
 	return c.attempts
+}
+
+// mayResend takes a slot in Resends if the call needs one, and reports whether it may make another
+// attempt. It never blocks. The caller must hold mu.
+func (c *Call) mayResend() bool {
+	if c.Resends == nil || c.hasSlot {
+		return true
+	}
+	select {
+	case c.Resends <- struct{}{}:
+		c.hasSlot = true
+		return true
+	default:
+		return false
+	}
 }
 
 // send makes attempt n and schedules the next.

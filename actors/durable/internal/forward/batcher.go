@@ -77,8 +77,8 @@ func newBatcher(forward func(calls []*sequencer.Call, settled func())) *batcher 
 }
 
 // add takes over calls if they are a probe or a single small call of a session, and reports whether
-// it did. Otherwise the caller must forward them. A batch reaches the leader all at once, so it stays
-// well below inFlight, the user's limit.
+// it did. Otherwise the caller must forward them. A batch reaches the leader all at once, so it
+// stays well below inFlight, the user's limit.
 func (b *batcher) add(calls []*sequencer.Call, inFlight int) bool {
 	call := calls[0]
 	probe := request.IsProbe(call.Request)
