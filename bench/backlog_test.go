@@ -4,43 +4,55 @@ package bench_test
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"net"
 	"runtime/debug"
 	"runtime/metrics"
+	"slices"
 	"sync"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/durable"
 	"github.com/leasekeeper/lkactor/actors/job"
 	"github.com/leasekeeper/lkactor/actors/server"
+	"github.com/leasekeeper/lkactor/sequencer/access"
 )
 
 var (
 	backlogFlag = flag.Int("backlog", 100_000, "Backlog: the number of jobs that are spawned at once")
 	runningFlag = flag.Int("running", 20_000, "Running: the number of jobs that run at once")
+	waitersFlag = flag.Int("waiters", 20_000, "Waiters: the number of sessions that wait for one lock")
+	holdFlag    = flag.Duration("hold", time.Minute, "Backlog and Waiters: how long locks are held at the start")
 )
 
 // backlogStores start a service, and return the function that gives each job its client.
 var backlogStores = []struct {
 	name  string
+	quota access.Quota
 	start func(*testing.B, *actor.ActorSystem) func() *client.Client
 }{
-	{"memory", func(b *testing.B, system *actor.ActorSystem) func() *client.Client {
+	{"memory", access.EngineQuota(), func(b *testing.B, system *actor.ActorSystem) func() *client.Client {
 		return startEngine(b, system, actors.Config{}).Client
 	}},
-	{"journal", func(b *testing.B, system *actor.ActorSystem) func() *client.Client {
+	{"journal", access.EngineQuota(), func(b *testing.B, system *actor.ActorSystem) func() *client.Client {
 		return startEngine(b, system, actors.Config{Journal: openJournal(b, durable.Config{})}).Client
 	}},
-	{"dialed", startDialed},
-	{"cluster", func(b *testing.B, _ *actor.ActorSystem) func() *client.Client {
+	{"dialed", access.EngineQuota(), func(b *testing.B, system *actor.ActorSystem) func() *client.Client {
+		return startDialed(b, system, access.EngineQuota())
+	}},
+	{"dialed-quotas", access.UserQuota(), func(b *testing.B, system *actor.ActorSystem) func() *client.Client {
+		return startDialed(b, system, access.UserQuota())
+	}},
+	{"cluster", access.EngineQuota(), func(b *testing.B, _ *actor.ActorSystem) func() *client.Client {
 		clients, n := startCluster(b).clients, 0
 		return func() *client.Client {
 			n++
@@ -50,12 +62,12 @@ var backlogStores = []struct {
 }
 
 // startDialed serves an in-memory engine from this process.
-func startDialed(b *testing.B, system *actor.ActorSystem) func() *client.Client {
+func startDialed(b *testing.B, system *actor.ActorSystem, quota access.Quota) func() *client.Client {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		b.Fatal(err)
 	}
-	srv := server.New(startEngine(b, system, actors.Config{}), server.Config{})
+	srv := server.New(startEngine(b, system, actors.Config{Quota: quota}), server.Config{})
 	go func() { _ = srv.Serve(listener) }()
 	b.Cleanup(func() { _ = srv.Close() })
 	c, err := client.Dial(b.Context(), client.Config{Endpoints: []string{listener.Addr().String()}})
@@ -70,7 +82,7 @@ func startDialed(b *testing.B, system *actor.ActorSystem) func() *client.Client 
 type flood struct {
 	name   string
 	tables int
-	held   []string // the locks that are held for the first minute
+	held   []string // the locks that are held at the start
 }
 
 func floods() []flood {
@@ -99,29 +111,51 @@ func BenchmarkBacklog(b *testing.B) {
 					b.ReportMetric(float64(large.cpu.Microseconds())/float64(jobs), "cpu-µs/job")
 					b.ReportMetric(large.cpu.Seconds()/small.cpu.Seconds()/10, "x-tenth")
 					b.ReportMetric(float64(large.peakBytes>>20), "peak-MiB")
+					b.ReportMetric(large.leastLeft.Seconds(), "least-ttl-s")
 				}
 			})
 		}
 	}
 }
 
-func (f flood) run(b *testing.B, system *actor.ActorSystem, newClient func() *client.Client, jobs int) (u usage) {
-	holder, err := newClient().NewSession(b.Context(), "holder")
-	for i := 0; err == nil && i < len(f.held); i++ {
-		_, err = holder.Acquire(b.Context(), f.held[i])
-	}
-	if err != nil {
-		b.Fatal(err)
-	}
-	defer holder.Close()
-	time.AfterFunc(time.Minute, func() { _ = holder.Close() })
-
+func (f flood) run(b *testing.B, system *actor.ActorSystem, newClient func() *client.Client, jobs int) usage {
+	release := hold(b, newClient(), f.held)
+	defer release()
 	task := func(i int) job.Task {
 		locks := []client.Claim{client.Lock(fmt.Sprint("tables/", i%f.tables)), client.Lock(pool, client.Limit(16))}
 		return job.Task{Locks: locks, Func: func(context.Context, *client.Group) error { return nil }}
 	}
-	err = newClient().WithLock(b.Context(), "unrelated", func(context.Context, *client.Lease) (err error) {
-		u = measureUsage(func() { err = <-spawnAll(system, newClient, jobs, task) })
+	return measureBeside(b, newClient(), func() error { return <-spawnAll(system, newClient, jobs, task) })
+}
+
+// hold acquires locks, and holds them for the time of -hold or until the caller calls release.
+func hold(b *testing.B, c *client.Client, locks []string) (release func()) {
+	var holders []*client.Session
+	for chunk := range slices.Chunk(locks, access.UserQuota().LeasesPerSession) {
+		holder, err := c.NewSession(b.Context(), "holder")
+		for i := 0; err == nil && i < len(chunk); i++ {
+			_, err = holder.Acquire(b.Context(), chunk[i])
+		}
+		if err != nil {
+			b.Fatal(err)
+		}
+		holders = append(holders, holder)
+	}
+	release = func() {
+		for _, holder := range holders {
+			_ = holder.Close()
+		}
+	}
+	time.AfterFunc(*holdFlag, release)
+	return release
+}
+
+// measureBeside measures load beside a running job, and fails if that job loses its lease.
+func measureBeside(b *testing.B, c *client.Client, load func() error) (u usage) {
+	err := c.WithLock(b.Context(), "unrelated", func(_ context.Context, l *client.Lease) (err error) {
+		least := time.Until(l.Deadline())
+		u = measureUsage(func() { err = load() }, func() { least = min(least, time.Until(l.Deadline())) })
+		u.leastLeft = least
 		return err
 	})
 	if err != nil {
@@ -130,10 +164,52 @@ func (f flood) run(b *testing.B, system *actor.ActorSystem, newClient func() *cl
 	return u
 }
 
+// BenchmarkWaiters lets 20,000 sessions wait for one lock, beside a job that is running, and fails
+// unless all of them get it. Unlike jobs, sessions are not held back by their client.
+func BenchmarkWaiters(b *testing.B) {
+	for _, store := range backlogStores {
+		if *waitersFlag+2 > store.quota.Sessions { // the holder and the running job have one too
+			continue
+		}
+		b.Run("store="+store.name, func(b *testing.B) {
+			newClient := store.start(b, newSystem(b))
+			for b.Loop() {
+				release := hold(b, newClient(), []string{"table"})
+				u := measureBeside(b, newClient(), func() error {
+					var waiters errgroup.Group
+					for range *waitersFlag {
+						c := newClient()
+						waiters.Go(func() error { return acquireInSession(b.Context(), c, "table") })
+					}
+					return waiters.Wait()
+				})
+				release()
+				b.ReportMetric(0, "ns/op")
+				b.ReportMetric(u.elapsed.Seconds(), "total-s")
+				b.ReportMetric(u.cpu.Seconds(), "cpu-s")
+				b.ReportMetric(float64(u.peakBytes>>20), "peak-MiB")
+				b.ReportMetric(u.leastLeft.Seconds(), "least-ttl-s")
+			}
+		})
+	}
+}
+
+func acquireInSession(ctx context.Context, c *client.Client, lock string) error {
+	s, err := c.NewSession(ctx, "waiter")
+	if err != nil {
+		return err
+	}
+	_, err = s.Acquire(ctx, lock)
+	return errors.Join(err, s.Close())
+}
+
 // BenchmarkRunning measures the CPU that running jobs need to keep their leases, in the client and
 // the service together.
 func BenchmarkRunning(b *testing.B) {
 	for _, store := range backlogStores {
+		if *runningFlag > store.quota.Sessions {
+			continue
+		}
 		b.Run("store="+store.name, func(b *testing.B) {
 			system := newSystem(b)
 			newClient := store.start(b, system)
@@ -150,7 +226,7 @@ func BenchmarkRunning(b *testing.B) {
 					return job.Task{Locks: []client.Claim{client.Lock(fmt.Sprint(i))}, Func: work}
 				})
 				started.Wait()
-				u := measureUsage(func() { time.Sleep(20 * time.Second) })
+				u := measureUsage(func() { time.Sleep(20 * time.Second) }, func() {})
 				close(finish)
 				if err := <-result; err != nil {
 					b.Fatal(err)
@@ -195,9 +271,11 @@ func spawnAll(system *actor.ActorSystem, newClient func() *client.Client, n int,
 type usage struct {
 	elapsed, cpu time.Duration
 	peakBytes    uint64
+	leastLeft    time.Duration // of the running job's lease; see measureBeside
 }
 
-func measureUsage(f func()) (u usage) {
+// measureUsage runs f, and meanwhile calls sample ten times a second.
+func measureUsage(f, sample func()) (u usage) {
 	debug.FreeOSMemory()
 	start, cpu := time.Now(), processCPU()
 	done := make(chan struct{})
@@ -207,6 +285,7 @@ func measureUsage(f func()) (u usage) {
 	}()
 	memory := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
 	for {
+		sample()
 		metrics.Read(memory)
 		u.peakBytes = max(u.peakBytes, memory[0].Value.Uint64()-memory[1].Value.Uint64())
 		select {

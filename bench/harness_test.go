@@ -80,9 +80,11 @@ var stores = []struct {
 	{"cluster", startCluster},
 }
 
-func startInMemory(tb testing.TB) *service {
+func startInMemory(tb testing.TB) *service { return startWith(tb, actors.Config{}) }
+
+func startWith(tb testing.TB, config actors.Config) *service {
 	system := newSystem(tb)
-	engine := startEngine(tb, system, actors.Config{})
+	engine := startEngine(tb, system, config)
 	return &service{system: system, clients: []*client.Client{readyClient(tb, engine)}}
 }
 

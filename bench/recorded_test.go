@@ -15,13 +15,16 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/job"
+	"github.com/leasekeeper/lkactor/sequencer/access"
 )
 
 var (
 	workflowFlag = flag.String("workflow", "", "Workflow: a `file` in WfFormat 1.5 (default: a generated workflow)")
 	runsFlag     = flag.Int("runs", 3, "Workflow: the number of overlapping runs, which use the same files")
+	quotasFlag   = flag.Bool("user-quotas", false, "Workflow: apply the default quotas of a user in an auth file")
 )
 
 // A recordedLoad is overlapping runs of a workflow. A task waits for its parents, shares its inputs,
@@ -29,12 +32,16 @@ var (
 type recordedLoad struct {
 	Tasks      []recordedTask
 	Runs, Pool int
+	Quota      access.Quota // of the engine
 }
 
 func recordedLoadFromFlags() (recordedLoad, error) {
 	load := recordedLoad{Runs: *runsFlag, Pool: cmp.Or(*poolFlag, 32)}
 	if load.Runs < 1 || load.Pool < 1 {
 		return load, errors.New("-runs and -pool must be positive")
+	}
+	if *quotasFlag {
+		load.Quota = access.UserQuota()
 	}
 	if *workflowFlag == "" {
 		load.Tasks = generateWorkflow(200)
@@ -209,7 +216,7 @@ func (l recordedLoad) run(t *testing.T, w *warehouse) (_ figures, err error) {
 	synctest.Test(t, func(t *testing.T) {
 		// The bubble must outlast the goroutine that throttles Proto.Actor's log of dead letters.
 		t.Cleanup(func() { time.Sleep(time.Minute) })
-		s := startInMemory(t)
+		s := startWith(t, actors.Config{Quota: l.Quota})
 		began := time.Now()
 		var steps []*step
 		for run := range slices.Chunk(tasks, len(l.Tasks)) {
@@ -286,6 +293,13 @@ func TestRecordedLoad(t *testing.T) {
 	// Tasks that become ready together reach the engine in any order, so the time varies.
 	if ideal := load.ideal(); got.Total > ideal.Total*5/4 || got.Total < ideal.Total*3/4 {
 		t.Errorf("got %+v, want about the ideal of %+v", got, ideal)
+	}
+}
+
+func TestRecordedLoadAppliesItsQuota(t *testing.T) {
+	load := recordedLoad{Tasks: generateWorkflow(4), Runs: 1, Pool: 2, Quota: access.Quota{LeasesPerSession: 4}}
+	if _, err := load.run(t, new(warehouse)); err == nil || !strings.Contains(err.Error(), "leases_per_session") {
+		t.Errorf("got error %v, want one that names the quota", err)
 	}
 }
 
