@@ -202,8 +202,8 @@ func slowClient(t *testing.T, engine *actors.Engine) *client.Client {
 	})
 }
 
-// startInOrder starts n jobs for a lock, one every millisecond. It returns a function that waits for
-// them, and checks that they have run in that order.
+// startInOrder starts n jobs for a lock, one every millisecond. It returns a function that waits
+// for them, and checks that they have run in that order.
 func startInOrder(t *testing.T, c *client.Client, lock string, n int) (await func()) {
 	ran := make(chan int, n)
 	var jobs sync.WaitGroup
@@ -315,7 +315,8 @@ func TestJobsUnderALeaderLockGetTheBacklog(t *testing.T) {
 		start(g.Context(), client.Lock("table"))
 		wantEqual(t, "sessions", countSessions(t, c), 2+768)
 
-		// Older jobs wait for the leader's locks, and must not keep its own jobs from learning that.
+		// Older jobs wait for the leader's locks, and must not keep its own jobs from learning
+		// that.
 		start(t.Context(), client.Lock("leader"))
 		start(t.Context(), client.Lock("config"))
 		for _, locks := range [][]client.Claim{claims("leader"), claims("leader table"), claims("config", client.Shared())} {

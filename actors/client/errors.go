@@ -54,8 +54,8 @@ var (
 	// ErrInvalidArgument means that a request or Config is malformed. Nothing has changed.
 	ErrInvalidArgument = transport.ErrInvalidArgument
 	// ErrLimitExceeded means that a request would exceed a limit of the service. If the limit is on
-	// concurrent work, the client first retries until the caller's context is done. A job also waits
-	// for the quotas of sessions and leases; see [Client.Run].
+	// concurrent work, the client first retries until the caller's context is done. A job also
+	// waits for the quotas of sessions and leases; see [Client.Run].
 	ErrLimitExceeded = transport.ErrLimitExceeded
 	// ErrPermissionDenied means that authentication of the client or server failed, or that the
 	// user is not allowed to make the request. Once Dial has succeeded, a call that fails

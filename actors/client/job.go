@@ -34,8 +34,9 @@ type Job struct {
 	// a row. The default is the client's logger.
 	Logger *slog.Logger
 
-	// OnQuota is called with the service's error whenever that refuses the job because a quota is
-	// full, and the job then waits. It runs on the goroutine of Run, and must return promptly.
+	// OnQuota, if not nil, is called with the error whenever the service refuses the job because a
+	// quota is full and the job goes on to wait. It is not called while the job only waits behind
+	// another that was refused. It runs on the goroutine of Run, and must return promptly.
 	OnQuota func(error)
 }
 
@@ -89,8 +90,8 @@ type Result struct {
 //   - [ErrRevoked] if an operator stopped the job;
 //   - [ErrAlreadyHeld] if ctx is that of another job's work, and that job holds the lock;
 //   - [ErrLimitExceeded] if the locks exceed a limit of the service, or if a quota was still full
-//     when the wait ended. A call inside another job's work ends that wait once no job of the client
-//     has begun or ended for a minute. The error names the limit;
+//     when the wait ended. A call inside another job's work ends that wait once no job of the
+//     client has begun or ended for a minute. The error names the limit;
 //   - [ErrInvalidArgument], [ErrClosed] or a rejection by the service, as for any call.
 //
 // If ctx carries an OpenTelemetry span, Run adds a child span named "lkactor.wait", which lasts

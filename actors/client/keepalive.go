@@ -31,8 +31,8 @@ type keepAliveState struct {
 	succeeded time.Time     // when the last successful keepalive, or its substitute, was sent
 	latency   time.Duration // of the last successful keepalive, or OpenSession
 
-	// While acquire number queuedSeq is polling, its polls substitute for keepalives. Because of
-	// such polls, no keepalive was due before excused. See pollEnded.
+	// While acquire number queuedSeq is polling, its polls substitute for keepalives. They have put
+	// the next keepalive off until excused, so the silence before then is no gap. See pollEnded.
 	queuedSeq uint64
 	excused   time.Time
 

@@ -114,7 +114,8 @@ func TestKeepAlivesResumeWhenAWaiterGivesUp(t *testing.T) {
 	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
 		acquire(t, open(t, c, "holder"), "L")
 		s := open(t, spy.client, "a")
-		// Polls begin at 3 s, 8 s and so on, so the last that is answered was sent 9 s before the end.
+		// Polls begin at 3 s, 8 s and so on, so the last that is answered was sent 9 s before the
+		// end.
 		_, err := s.Acquire(timeout(t, 67*time.Second), "L")
 		wantError(t, err, client.ErrLocked)
 		before, _ := spy.sent("keep_alive")

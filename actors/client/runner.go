@@ -174,8 +174,8 @@ func (r *runner) begin(ctx context.Context) (*Group, error) {
 	}
 }
 
-// returnToBacklog makes the job wait for a quota. It closes the job's session, which might use up the
-// room that an older job is waiting for.
+// returnToBacklog makes the job wait for a quota. It closes the job's session, which might use up
+// the room that an older job is waiting for.
 func (r *runner) returnToBacklog(w *wait, refusal error) {
 	w.heldBack(backlog.Obstacle{Quota: refusal, Until: time.Now().Add(backlog.RefusalLifetime)})
 	if r.session != nil {

@@ -23,7 +23,7 @@ type wait struct {
 	start   time.Time
 
 	obstacle backlog.Obstacle    // the latest
-	response *pb.AcquireResponse // that has reported it, if it was to this caller
+	response *pb.AcquireResponse // that reported it, or nil if the backlog did
 	// maxSilence is how long a response counts as current. It covers three polls.
 	maxSilence time.Duration
 

@@ -1919,8 +1919,8 @@ type Error struct {
 	// For REASON_NOT_LOGGED: the service is overloaded. Wait at least this long before a retry, and
 	// keep the connection, because dialing another member adds to the load.
 	RetryAfter *durationpb.Duration `protobuf:"bytes,6,opt,name=retry_after,json=retryAfter,proto3" json:"retry_after,omitempty"`
-	// For REASON_LIMIT_EXCEEDED: the user's other sessions fill the quota of sessions or leases, so the
-	// same request can succeed once some of them have ended. That can take as long as their work.
+	// For REASON_LIMIT_EXCEEDED: the user's other sessions fill the quota of sessions or leases, so
+	// the same request can succeed once some have ended. That can take as long as their work.
 	QuotaFull     bool `protobuf:"varint,7,opt,name=quota_full,json=quotaFull,proto3" json:"quota_full,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -67,7 +67,8 @@ type Call struct {
 	Parked time.Duration
 	// Resends, if set before Run, is a semaphore that limits how many calls are retrying. A call
 	// takes a slot for its second attempt and keeps it until Run returns, so that attempts on a
-	// silent member cannot keep it from trying the next. Without a free slot, it puts the retry off.
+	// silent member cannot keep it from trying the next. Without a free slot, it puts the retry
+	// off.
 	Resends chan struct{}
 
 	client *Client

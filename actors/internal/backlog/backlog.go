@@ -1,8 +1,8 @@
 // Package backlog decides when each job of a client may ask the service for its locks.
 //
-// A job that waits in the service has a session and polls every 5 s, so 100,000 of them would exceed
-// the user's quotas and starve the keepalives of the running jobs. In the backlog it costs only
-// memory:
+// A job that waits in the service has a session and polls every 5 s, so 100,000 of them would
+// exceed the user's quotas and starve the keepalives of the running jobs. In the backlog it costs
+// only memory:
 //
 //	Wait ─▶ behind an older job ─▶ ready ─▶ starting ─▶ queued in the service ─▶ granted
 //	        for the same lock      ▲ │ ▲        │
@@ -14,17 +14,18 @@
 //   - An ordered job is ready once the service has queued the older ones for its lock, so the
 //     service sees them in their order of arrival. That costs two round trips for each job, which
 //     leaves the lock idle only if the work is shorter than one. Opening their sessions together
-//     would save one, but the younger jobs could then fill the quota that the oldest is waiting for.
-//   - A lock is crowded if it has as many requests as there is room left below maxRequests. One busy
-//     lock thus takes half of the room, and n of them take 1/(n+1) each. A lock without requests is
-//     never crowded. A fixed share would be either too small for a pool, or too large for thousands
-//     of short queues.
-//   - Ready jobs start oldest first, at most maxStarting at once, and more slowly after a refusal;
-//     see quotaGate.
+//     would save one, but the younger jobs could then fill the quota that the oldest is waiting
+//     for.
+//   - A lock is crowded if it has as many requests as there is room left below maxRequests. One
+//     busy lock thus takes half of the room, and n of them take 1/(n+1) each. A lock without
+//     requests is never crowded. A fixed share would be either too small for a pool, or too large
+//     for thousands of short queues.
+//   - Ready jobs start oldest first, except that urgent and nested ones go ahead. At most
+//     maxStarting start at once, and fewer after a refusal; see quotaGate.
 //
-// Only the requests of older jobs crowd a lock. So a job cannot starve, even if its locks take turns
-// at being crowded. Those requests would be ahead of it in the service too, so holding it back adds
-// no deadlock.
+// Only the requests of older jobs crowd a lock. So a job cannot starve, even if its locks take
+// turns at being crowded. Those requests would be ahead of it in the service too, so holding it
+// back adds no deadlock.
 package backlog
 
 import (
@@ -38,21 +39,21 @@ import (
 const (
 	// maxStarting limits the jobs that have been admitted, and have not had a response yet.
 	maxStarting = 128
-	// maxRequests is the room for the requests of waiting jobs in the service. It is below the default
-	// quota of 2,000 sessions for each user.
+	// maxRequests is the room for the requests of waiting jobs in the service. It is below the
+	// default quota of 2,000 sessions for each user.
 	maxRequests = 1536
 	// logInterval is the least time between two warnings of one kind.
 	logInterval = 10 * time.Minute
 )
 
-// A Backlog holds the jobs of one client back. It is safe for concurrent use. Its queues have at
-// most one entry for each blocked goroutine, or for each of their locks.
+// A Backlog holds back the jobs of one client. It is safe for concurrent use. Its queues need no
+// limit, because each entry belongs to a blocked goroutine or to one of that goroutine's locks.
 type Backlog struct {
-	// mu is a mutex. If tens of thousands of goroutines wait for a sync.Mutex, the garbage collector
-	// of Go 1.26 pauses for seconds.
+	// mu is a channel that serves as a mutex. If tens of thousands of goroutines wait for a
+	// sync.Mutex, the garbage collector of Go 1.26 pauses for seconds.
 	mu chan struct{}
 
-	// The constants with the same names, except in tests.
+	// These equal the constants with the same names, except in tests.
 	maxStarting int
 	maxRequests int
 
@@ -78,11 +79,11 @@ type lockState struct {
 	requests []uint64            // the arrival numbers of the jobs that count here, ascending
 	ordered  *btree.BTreeG[*Job] // the ordered jobs that the service has not queued yet
 	held     *btree.BTreeG[*Job]
-	// released is a job that has gone from held to ready. The others stay held until it has moved on,
-	// because its request may crowd the lock again.
+	// released is a job that has gone from held to ready. The others stay held until it has moved
+	// on, because its request may crowd the lock again.
 	released *Job
-	// ahead is the number of requests that are older than the oldest held job. It is the lock's key in
-	// Backlog.holding, so only refresh may change it.
+	// ahead is the number of requests that are older than the oldest held job. It is the lock's key
+	// in Backlog.holding, so only refresh may change it.
 	ahead     int
 	busyUntil time.Time // see Obstacle.Until
 }
@@ -275,8 +276,8 @@ func (b *Backlog) unqueue(j *Job) {
 
 // start admits a job.
 func (b *Backlog) start(j *Job) {
-	// The backlog needs to know at once where the job is queued if others wait for that, or if a burst
-	// could otherwise fill the service before the first poll reveals which lock is crowded.
+	// The backlog needs to know at once where the job is queued if others wait for that, or if a
+	// burst could otherwise fill the service before the first poll reveals which lock is crowded.
 	j.prompt = j.spec.Ordered || b.quota.isLimited() || b.requests >= b.maxRequests/3
 	j.state = starting
 	b.starting++

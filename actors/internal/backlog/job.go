@@ -10,8 +10,8 @@ import (
 	"github.com/leasekeeper/lkactor/actors/internal/timing"
 )
 
-// maxStall is how long a nested job waits for a quota while no job is granted or ends. The jobs that
-// wait for its caller may be what fills the quota, and no wait-for graph shows that cycle.
+// maxStall is how long a nested job waits for a quota while no job is granted or ends. The jobs
+// that wait for its caller may be what fills the quota, and no wait-for graph shows that cycle.
 const maxStall = time.Minute
 
 // ErrStalled means that a nested job has stopped waiting for a quota.
@@ -19,15 +19,15 @@ var ErrStalled = errors.New("a nested job stops waiting once no job of its clien
 
 // A Spec describes a job.
 type Spec struct {
-	// First is the lock at which the job's request counts until the service says where it waits. It is
-	// empty for a job without locks.
+	// First is the lock at which the job's request counts until the service says where it waits. It
+	// is empty for a job without locks.
 	First string
 	// Locks are those for which the job may be held back.
 	Locks []string
 	// Ordered makes the job reach the service after the older ordered jobs with the same First.
 	Ordered bool
-	// Urgent makes the job go before all others, even if a quota is full. It must not be refused, and
-	// must have neither Locks nor Ordered.
+	// Urgent makes the job go before all others, even if a quota is full. An urgent job must have
+	// neither Locks nor Ordered, and its caller must not call Refused.
 	Urgent bool
 	// Depth is the number of jobs that enclose this one and wait for it.
 	Depth int
@@ -45,13 +45,15 @@ const (
 	starting
 )
 
-// A Job is one job's place in a backlog. It keeps its age through all its attempts. An attempt calls
+// A Job is one job's place in a backlog. It keeps its age when it starts over. An attempt calls
 //
 //	Wait ─▶ Sending ─▶ Queued (after each poll) ─▶ Granted
 //
-// and can end at any point with Leave, or after Wait with Refused. A job that starts over without
-// either keeps younger jobs from taking its place meanwhile. If it still has its session, the next
-// attempt begins at Sending. The methods must not be called concurrently.
+// and can end at any point with Leave, or after Wait with Refused. A job may also start over
+// without calling either. Its old request then counts until the next attempt, so that younger jobs
+// cannot take its place. If the job still has its session, the next attempt begins at Sending.
+//
+// The methods must not be called concurrently.
 type Job struct {
 	backlog *Backlog
 	spec    Spec
@@ -77,8 +79,8 @@ func (b *Backlog) NewJob(spec Spec) *Job {
 }
 
 // Wait returns nil when the job may open a session. It returns an error if ctx is done, if owner is
-// canceled, or if the job is nested and has waited for a quota for too long. In any case, the caller
-// must go on to end the attempt.
+// canceled, or if the job is nested and has waited for a quota for too long. In any case, the
+// caller must go on to end the attempt.
 func (j *Job) Wait(ctx, owner context.Context) error {
 	admitted := j.join()
 	for {
@@ -102,8 +104,8 @@ func (j *Job) Wait(ctx, owner context.Context) error {
 	}
 }
 
-// join adds the job to the backlog, unless it is there after a refusal. It returns a channel that is
-// closed when the job may start.
+// join adds the job to the backlog, unless it is already there: after a refusal, or if it starts
+// over before it has had a response. It returns a channel that is closed when the job may start.
 func (j *Job) join() <-chan struct{} {
 	b := j.backlog
 	b.lock()
@@ -116,8 +118,8 @@ func (j *Job) join() <-chan struct{} {
 	return j.admitted
 }
 
-// checkStall returns an error if the job has waited for maxStall without any job making progress, and
-// a quota is the reason. Otherwise it returns when to check again.
+// checkStall returns an error if the job has waited for maxStall without any job making progress,
+// and a quota is the reason. Otherwise it returns when to check again.
 func (j *Job) checkStall() (time.Duration, error) {
 	b := j.backlog
 	b.lock()
@@ -145,8 +147,8 @@ type Obstacle struct {
 	Until time.Time
 }
 
-// Obstacle returns what has kept the job waiting, as far as other jobs have learned it. Call it after
-// Wait.
+// Obstacle returns what has kept the job waiting, as far as other jobs have learned it. Call it
+// after Wait.
 func (j *Job) Obstacle() Obstacle {
 	b := j.backlog
 	b.lock()
@@ -174,8 +176,8 @@ func (j *Job) Sending() (prompt bool) {
 	return false
 }
 
-// Queued notes that the job's request is waiting for a lock in the service. until is that of the
-// [Obstacle] for the jobs behind it.
+// Queued notes that the job's request is waiting for a lock in the service. The jobs behind it send
+// no requests, so they consider that lock busy until the given time; see [Obstacle].
 func (j *Job) Queued(lock string, until time.Time) {
 	b := j.backlog
 	b.lock()
@@ -210,7 +212,8 @@ func (j *Job) accept() {
 }
 
 // Refused returns the job to the backlog because a quota is full. The job must have no session, or
-// it could use up the room that an older one is waiting for. The caller must call Wait or Leave next.
+// it could use up the room that an older one is waiting for. The caller must call Wait or Leave
+// next.
 func (j *Job) Refused(refusal error) {
 	if j.requeue(refusal) {
 		j.spec.Logger.Warn("a quota is full, so jobs wait", "error", refusal)
@@ -238,7 +241,8 @@ func (b *Backlog) endPause() {
 	b.quota.resume()
 }
 
-// Leave ends the attempt of a job that has failed or given up. It does nothing between attempts.
+// Leave ends the attempt of a job that has failed or given up. It does nothing after Granted or
+// another Leave.
 func (j *Job) Leave() {
 	b := j.backlog
 	b.lock()
@@ -252,8 +256,8 @@ func (j *Job) Leave() {
 	b.count(j, "")
 }
 
-// End notes that a job has ended and closed its session, which makes room in the quotas. worked says
-// whether its work had begun.
+// End notes that a job has ended and closed its session, which makes room in the quotas. worked
+// says whether its work had begun.
 func (b *Backlog) End(worked bool) {
 	b.lock()
 	defer b.unlock()

@@ -183,7 +183,8 @@ func (m *model) isBlocked(j *modelJob) bool {
 	})
 }
 
-// isBehind reports whether j is ordered, and an older job for its lock has yet to reach the service.
+// isBehind reports whether j is ordered, and an older job for its lock has yet to reach the
+// service.
 func (m *model) isBehind(j *modelJob) bool {
 	return j.spec.Ordered && slices.ContainsFunc(m.jobs, func(o *modelJob) bool {
 		pending := o.phase == waiting || o.isStarting()

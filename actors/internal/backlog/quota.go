@@ -12,8 +12,8 @@ const (
 	maxPause = 10 * time.Second
 )
 
-// RefusalLifetime is how long a refusal explains why a job waits. The backlog tries again sooner, so
-// after that time the service may be down.
+// RefusalLifetime is how long a refusal explains why a job waits. The backlog tries again well
+// within that time, so if no newer refusal has arrived, the service may be down.
 const RefusalLifetime = 2 * maxPause
 
 // A quotaGate paces the jobs after the service has refused one because a quota is full. The client
@@ -32,8 +32,8 @@ const RefusalLifetime = 2 * maxPause
 type quotaGate struct {
 	refusal   error // the latest, or nil while the gate is unlimited
 	refusedAt time.Time
-	// round counts the pauses. The jobs that were admitted before the latest say nothing about the room
-	// that there is now.
+	// round counts the pauses. The outcome of a job that was admitted before the latest pause says
+	// nothing about how much room there is now.
 	round     int
 	allowance int           // how many more jobs may start
 	freed     bool          // a job has ended since the pause

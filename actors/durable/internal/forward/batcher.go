@@ -14,7 +14,8 @@ import (
 
 const (
 	// A shared batch has at most maxSharedCalls calls, and at most largeRequestBytes.
-	// Sessions with more than maxSharedLeases leases are not held, because their responses are large.
+	// Sessions with more than maxSharedLeases leases are not held, because their responses are
+	// large.
 	maxSharedCalls  = 128
 	maxSharedLeases = 8
 	// framingBytes is the most that a shared batch adds to the size of a request.
@@ -40,8 +41,8 @@ const (
 // responds: after an election all calls of a fleet are urgent, and they must not cost the most when
 // the members can least afford it.
 type batcher struct {
-	// forward sends calls to the current leader. It calls settled once, when the leader has answered
-	// or parked all of them.
+	// forward sends calls to the current leader. It calls settled once, when the leader has
+	// answered or parked all of them.
 	forward func(calls []*sequencer.Call, settled func())
 
 	mu       sync.Mutex
