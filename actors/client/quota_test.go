@@ -23,10 +23,12 @@ func withQuota(t *testing.T, quota actors.Quota, test func(t *testing.T, c *clie
 		outlastDeadLetters(t)
 		engine := startEngineOn(t, newSystem(), actors.Config{Quota: quota})
 		var requests atomic.Int64
-		c := intercept(t, engine, func(_ *pb.Request, forward func() *pb.Response) *pb.Response {
+		c := newClient(t, func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
 			requests.Add(1)
-			time.Sleep(time.Millisecond)
-			return forward()
+			if !sleep(ctx, time.Millisecond) {
+				return nil, ctx.Err()
+			}
+			return engine.Transport().RoundTrip(ctx, req)
 		})
 		test(t, c, &requests)
 	})
@@ -229,7 +231,11 @@ func TestNestedJobThatCannotFitDoesNotFailThoseBehindIt(t *testing.T) {
 		for i := range 50 {
 			narrow = append(narrow, startRun(g.Context(), c, client.Job{Locks: manyLocks(i/2, 1)}))
 		}
-		wantError(t, <-wide, client.ErrLimitExceeded)
+		time.Sleep(30 * time.Second)
+		check(t, run(t.Context(), c, claims("periodic", client.NoWait()), noWork)) // this is no progress
+		wantBetween(t, "the wide job's further wait", elapsed(func() {
+			wantError(t, <-wide, client.ErrLimitExceeded)
+		}), 29*time.Second, 31*time.Second)
 		wantBetween(t, "the others' further wait", elapsed(func() {
 			for _, result := range narrow {
 				check(t, <-result)
@@ -301,6 +307,20 @@ func TestFullQuotaIsNoConflictEvenIfTheLockWasBusy(t *testing.T) {
 			err := <-result
 			wantError(t, err, client.ErrLimitExceeded)
 			wantOtherError(t, err, client.ErrLocked)
+		}
+	})
+}
+
+func TestEveryJobThatTimesOutAtAQuotaNamesIt(t *testing.T) {
+	withQuota(t, actors.Quota{Sessions: 1}, func(t *testing.T, c *client.Client, _ *atomic.Int64) {
+		open(t, c, "other")
+		var results []<-chan error
+		for i := range 600 {
+			results = append(results, startRun(t.Context(), c, client.Job{Locks: manyLocks(i, 1), Wait: time.Second}))
+			time.Sleep(time.Microsecond)
+		}
+		for _, result := range results {
+			wantError(t, <-result, client.ErrLimitExceeded)
 		}
 	})
 }

@@ -93,7 +93,7 @@ func (r *runner) run(ctx context.Context) (err error) {
 	defer func() {
 		if r.session != nil {
 			err = joinLoss(err, r.closeSession())
-			r.client.backlog.End(r.result.Started)
+			r.place.End(r.result.Started)
 		}
 	}()
 
@@ -177,11 +177,10 @@ func (r *runner) begin(ctx context.Context) (*Group, error) {
 // returnToBacklog makes the job wait for a quota. It closes the job's session, which might use up
 // the room that an older job is waiting for.
 func (r *runner) returnToBacklog(w *wait, refusal error) {
-	w.heldBack(backlog.Obstacle{Quota: refusal, Until: time.Now().Add(backlog.RefusalLifetime)})
 	if r.session != nil {
 		_ = r.closeSession() // it has no lease that the work depends on
 	}
-	r.place.Refused(refusal)
+	w.heldBack(r.place.Refused(refusal))
 	if r.job.OnQuota != nil {
 		r.job.OnQuota(refusal)
 	}
@@ -243,7 +242,11 @@ func (r *runner) acquire(ctx context.Context, g *Group, w *wait) error {
 	if len(r.job.Locks) > 0 {
 		queued := func(lock string) { r.place.Queued(lock, w.currentUntil()) }
 		a := &acquisition{claims: r.job.Locks, wait: w, onQueue: queued, prompt: r.place.Sending()}
-		if _, err := g.acquire(ctx, a); err != nil {
+		_, err := g.acquire(ctx, a)
+		if failure, ok := errors.AsType[*AcquireError](err); ok && failure.Response != nil {
+			r.place.Declined()
+		}
+		if err != nil {
 			return err
 		}
 	}

@@ -8,6 +8,13 @@ import (
 	"time"
 )
 
+// inspect locks b until the caller calls done. Unlike unlock, that starts no job, which would hide
+// a missing dispatch.
+func inspect(b *Backlog) (done func()) {
+	b.lock()
+	return func() { <-b.mu }
+}
+
 // A fleet is a backlog with jobs that never block.
 type fleet struct {
 	*Backlog
@@ -26,6 +33,7 @@ func (f *fleet) add(n int, spec func(i int) Spec) {
 
 // admitted returns the jobs that have been admitted since the last call.
 func (f *fleet) admitted() (jobs []*Job) {
+	defer inspect(f.Backlog)()
 	f.waiting = slices.DeleteFunc(f.waiting, func(j *Job) bool {
 		if j.state == starting {
 			jobs = append(jobs, j)
@@ -114,8 +122,8 @@ func TestOldestJobTriesAloneAfterARefusal(t *testing.T) {
 		}
 		want("after the successes of an earlier round", 0)
 
-		f.End(true)
-		f.End(true)
+		burst[100].End(true)
+		burst[100].End(true)
 		oldest := want("after two jobs have ended", 1)
 		if oldest[0] != burst[0] {
 			t.Fatalf("job %d tries first", oldest[0].arrival)
@@ -139,11 +147,12 @@ func TestOldestJobTriesAloneAfterARefusal(t *testing.T) {
 		for _, j := range want("once the quota is forgotten", maxStarting) {
 			j.Granted(time.Now())
 		}
-		if f.quota.isLimited() {
+		burst = f.admitted()
+		if o := burst[0].Obstacle(); o.Quota != nil {
 			t.Fatal("the jobs are still paced")
 		}
 
-		f.refuse(f.admitted())
+		f.refuse(burst)
 		time.Sleep(minPause)
 		want("after a short pause", 1)
 	})

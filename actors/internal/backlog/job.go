@@ -47,7 +47,7 @@ const (
 
 // A Job is one job's place in a backlog. It keeps its age when it starts over. An attempt calls
 //
-//	Wait ─▶ Sending ─▶ Queued (after each poll) ─▶ Granted
+//	Wait ─▶ Sending ─▶ Queued (after each poll) ─▶ Granted, or Declined and Leave
 //
 // and can end at any point with Leave, or after Wait with Refused. A job may also start over
 // without calling either. Its old request then counts until the next attempt, so that younger jobs
@@ -128,8 +128,11 @@ func (j *Job) checkStall() (time.Duration, error) {
 	if stalledFor < maxStall {
 		return maxStall - stalledFor, nil
 	}
-	if !b.quota.isPaused() || b.crowdedLock(j) != nil {
+	if j.state == starting || !b.quota.isLimited() || b.crowdedLock(j) != nil {
 		return maxStall, nil
+	}
+	if !b.quota.isPaused() { // another job is trying
+		return maxPause, nil
 	}
 	// Nested jobs give up one at a time, because those behind a wide one may well fit.
 	if first, ok := b.ready.Min(); !ok || first != j && first.spec.Depth > 0 {
@@ -147,14 +150,20 @@ type Obstacle struct {
 	Until time.Time
 }
 
+// quotaObstacle returns the obstacle for a refusal that has arrived at the given time.
+func quotaObstacle(refusal error, at time.Time) Obstacle {
+	return Obstacle{Quota: refusal, Until: at.Add(refusalLifetime)}
+}
+
 // Obstacle returns what has kept the job waiting, as far as other jobs have learned it. Call it
 // after Wait.
 func (j *Job) Obstacle() Obstacle {
 	b := j.backlog
 	b.lock()
 	defer b.unlock()
-	if b.quota.isLimited() && !j.spec.Urgent && b.crowdedLock(j) == nil {
-		return Obstacle{Quota: b.quota.refusal, Until: b.quota.refusedAt.Add(RefusalLifetime)}
+	quota := quotaObstacle(b.quota.refusal, b.quota.refusedAt)
+	if time.Now().Before(quota.Until) && !j.spec.Urgent && b.crowdedLock(j) == nil {
+		return quota
 	}
 	if l := b.locks[j.waitedAt]; l != nil && !l.busyUntil.IsZero() {
 		return Obstacle{Lock: l.name, Until: l.busyUntil}
@@ -192,12 +201,27 @@ func (j *Job) Granted(until time.Time) {
 	b := j.backlog
 	b.lock()
 	defer b.unlock()
-	b.progressAt = time.Now()
+	j.noteProgress()
 	if j.spec.Ordered { // jobs with little work keep a lock busy without ever being queued
 		b.markBusy(j.spec.First, until)
 	}
 	j.accept()
 	b.count(j, "")
+}
+
+// Declined notes that the service had room for the job's request, but has ended it without a grant.
+func (j *Job) Declined() {
+	j.backlog.lock()
+	defer j.backlog.unlock()
+	j.accept()
+}
+
+// noteProgress postpones the stall of nested jobs. An urgent job has bypassed them, so it does not
+// show that they can get in. The caller must hold mu.
+func (j *Job) noteProgress() {
+	if !j.spec.Urgent {
+		j.backlog.progressAt = time.Now()
+	}
 }
 
 // accept lets other jobs go on, if j is starting. The caller must hold mu.
@@ -214,10 +238,11 @@ func (j *Job) accept() {
 // Refused returns the job to the backlog because a quota is full. The job must have no session, or
 // it could use up the room that an older one is waiting for. The caller must call Wait or Leave
 // next.
-func (j *Job) Refused(refusal error) {
+func (j *Job) Refused(refusal error) Obstacle {
 	if j.requeue(refusal) {
 		j.spec.Logger.Warn("a quota is full, so jobs wait", "error", refusal)
 	}
+	return quotaObstacle(refusal, time.Now())
 }
 
 // requeue does the work of Refused, and reports whether to log the refusal.
@@ -250,19 +275,22 @@ func (j *Job) Leave() {
 	if j.state == ready && j.wasRefused {
 		b.quota.resume() // the next job may need less room
 	}
-	j.accept()
+	if j.state == starting {
+		b.quota.abandoned(j.round)
+	}
 	b.settle(j)
 	b.passTurn(j)
 	b.count(j, "")
 }
 
-// End notes that a job has ended and closed its session, which makes room in the quotas. worked
+// End notes that the job has ended and closed its session, which makes room in the quotas. worked
 // says whether its work had begun.
-func (b *Backlog) End(worked bool) {
+func (j *Job) End(worked bool) {
+	b := j.backlog
 	b.lock()
 	defer b.unlock()
 	if worked {
-		b.progressAt = time.Now()
+		j.noteProgress()
 	}
 	b.quota.ended()
 }

@@ -195,6 +195,7 @@ func (m *model) isBehind(j *modelJob) bool {
 // check verifies that the jobs which have just been admitted were allowed to start, and that the
 // others have a reason to wait.
 func (m *model) check() {
+	defer inspect(m.backlog)()
 	var admitted []*modelJob
 	for _, j := range m.jobs {
 		if j.phase != waiting || !isClosed(j.signal) {
@@ -255,6 +256,7 @@ func (m *model) drain() {
 		m.check()
 	}
 	b := m.backlog
+	defer inspect(b)()
 	if left := b.starting + b.requests + b.ready.Len() + b.holding.Len() + len(b.locks); left != 0 || b.quota.isLimited() {
 		m.t.Fatalf("the backlog is not empty: %+v", b)
 	}

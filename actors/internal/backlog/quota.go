@@ -12,9 +12,9 @@ const (
 	maxPause = 10 * time.Second
 )
 
-// RefusalLifetime is how long a refusal explains why a job waits. The backlog tries again well
+// refusalLifetime is how long a refusal explains why a job waits. The backlog tries again well
 // within that time, so if no newer refusal has arrived, the service may be down.
-const RefusalLifetime = 2 * maxPause
+const refusalLifetime = 2 * maxPause
 
 // A quotaGate paces the jobs after the service has refused one because a quota is full. The client
 // cannot know how much room there is, because other processes share the quota. So it probes, as TCP
@@ -58,7 +58,7 @@ func (g *quotaGate) admit() int {
 	return g.round
 }
 
-// accepted notes that a job has not been refused, which lets two more try.
+// accepted notes that the service had room for a job, which lets two more try.
 func (g *quotaGate) accepted(round int) {
 	if !g.isLimited() || round != g.round {
 		return
@@ -67,6 +67,13 @@ func (g *quotaGate) accepted(round int) {
 	g.allowance += 2
 	if g.allowance >= maxStarting {
 		g.lift()
+	}
+}
+
+// abandoned notes that a job has given up without a response, so another may try in its place.
+func (g *quotaGate) abandoned(round int) {
+	if g.isLimited() && round == g.round {
+		g.allowance++
 	}
 }
 
