@@ -17,6 +17,8 @@ const (
 	maxKeepAliveInterval = 5 * time.Second
 	maxKeepAlives        = 2048 // in progress, per client
 	maxResends           = 128  // acquires that are being sent again, per client
+	// A waiter without leases puts its keepalive off while this many are in progress.
+	maxWaiterKeepAlives = maxKeepAlives / 4
 	// A timer that fires more than TTL/stallFraction late shows that the process was stalled.
 	stallFraction = 10
 	// Below minDistance, the latency adds little to a failover, so a short TTL is no surprise.
@@ -164,8 +166,10 @@ func (s *Session) beginKeepAlive() bool {
 	if !isDue || s.ctx.Err() != nil {
 		return false
 	}
-	if s.poll != nil && k.queuedSeq == s.seq {
-		s.scheduleKeepAlive(s.keepAliveInterval())
+	// Its polls extend the session too, so a waiter never makes a holder's keepalive wait for a slot.
+	isWaiter := s.poll != nil && len(s.leases) == 0
+	if isWaiter && len(s.client.keepAlives) >= maxWaiterKeepAlives {
+		s.scheduleKeepAlive(timing.Jitter(s.retryAfter()))
 		return false
 	}
 	k.late = max(k.late, timing.Overdue(k.due))
@@ -173,8 +177,7 @@ func (s *Session) beginKeepAlive() bool {
 	return true
 }
 
-// sendKeepAlive sends one keepalive, unless a poll substitutes for it, and schedules the next
-// (step 2).
+// sendKeepAlive sends one keepalive if it is due, and schedules the next (step 2).
 func (s *Session) sendKeepAlive() {
 	if !s.beginKeepAlive() {
 		return
@@ -253,8 +256,7 @@ func (s *Session) pollEnded(r transport.Reply) {
 	k.queuedSeq = 0
 	if substitutes {
 		k.queuedSeq = s.seq
-		// The next poll follows at once, unless a callback of OnWait blocks.
-		delay += s.ttl / stallFraction
+		delay = s.pollTimeout() + s.retryAfter() // by then, the next poll is overdue
 	}
 	k.excused = time.Now().Add(delay)
 	inProgress := k.due.IsZero()

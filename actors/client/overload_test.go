@@ -2,6 +2,8 @@ package client_test
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"strings"
 	"sync"
 	"testing"
@@ -198,4 +200,25 @@ func TestNoSessionOpensWhileManyAcquiresAreOverdue(t *testing.T) {
 			check(t, <-patient)
 		})
 	}
+}
+
+func TestWaiterWhosePollCannotBeSentAgainKeepsItsSession(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
+		holder := acquire(t, open(t, c, "holder"), "L")
+		waiter := open(t, spy.client, "waiter")
+		result := startAcquire(t.Context(), waiter, "L")
+		time.Sleep(10 * time.Second)
+
+		// The retries of other sessions take all slots, and then the waiter's poll fails.
+		spy.on("acquire", func(context.Context, *pb.Request) (*pb.Response, error) {
+			return nil, errors.New("connection reset")
+		})
+		for i := range 128 {
+			startAcquire(t.Context(), open(t, spy.client, "other"), fmt.Sprint(i))
+		}
+		time.Sleep(20 * time.Second)
+		spy.on("acquire", nil)
+		check(t, holder.Release(t.Context()))
+		check(t, <-result)
+	})
 }

@@ -21,7 +21,7 @@ import (
 
 // wantBystanderSurvives lets n sessions wait for one lock, for 30 s. It checks that a job of the
 // same user always has half of its TTL left, and returns the number of waiters that have failed.
-func wantBystanderSurvives(t *testing.T, newClient func() *client.Client, n int) int64 {
+func wantBystanderSurvives(t *testing.T, newClient func() *client.Client, n int, ttl time.Duration) int64 {
 	acquire(t, open(t, newClient(), "holder"), "table")
 	bystander := acquire(t, open(t, newClient(), "bystander"), "unrelated")
 
@@ -31,7 +31,7 @@ func wantBystanderSurvives(t *testing.T, newClient func() *client.Client, n int)
 	for range n {
 		c := newClient()
 		waiters.Go(func() {
-			s, err := c.NewSession(ctx, "waiter")
+			s, err := c.NewSession(ctx, "waiter", client.SessionTTL(ttl))
 			if err == nil {
 				opened.Add(1)
 				_, _ = s.Acquire(ctx, "table")
@@ -74,14 +74,17 @@ func TestWaitersOfOneClientCostNoLease(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds")
 	}
-	synctest.Test(t, func(t *testing.T) {
-		outlastDeadLetters(t)
-		engine := startEngineOn(t, newSystem(), actors.Config{Inline: true})
-		c := newClient(t, slowTransport(engine.Transport(), time.Millisecond))
-		failed := wantBystanderSurvives(t, func() *client.Client { return c }, 20_000)
-		wantEqual(t, "failed waiters", failed, 0)
-		check(t, engine.Stop(t.Context())) // which is faster than closing the sessions
-	})
+	// With the longer TTL, the waiters send keepalives as well as polls.
+	for _, ttl := range []time.Duration{defaultTTL, 20 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			outlastDeadLetters(t)
+			engine := startEngineOn(t, newSystem(), actors.Config{Inline: true})
+			c := newClient(t, slowTransport(engine.Transport(), time.Millisecond))
+			failed := wantBystanderSurvives(t, func() *client.Client { return c }, 20_000, ttl)
+			wantEqual(t, "failed waiters", failed, 0)
+			check(t, engine.Stop(t.Context())) // which is faster than closing the sessions
+		})
+	}
 }
 
 // A slowJournal takes a fixed time for each entry.
@@ -116,7 +119,7 @@ func TestWaitersOfManyClientsCostNoLease(t *testing.T) {
 		journal := &slowJournal{delay: 500 * time.Millisecond}
 		engine := startEngineOn(t, newSystem(), actors.Config{Journal: journal, Inline: true})
 		separate := func() *client.Client { return newClient(t, engine.Transport().RoundTrip) }
-		wantBystanderSurvives(t, separate, 3000)
+		wantBystanderSurvives(t, separate, 3000, defaultTTL)
 		check(t, engine.Stop(t.Context()))
 	})
 }

@@ -15,7 +15,7 @@ import (
 const maxStall = time.Minute
 
 // ErrStalled means that a nested job has stopped waiting for a quota.
-var ErrStalled = errors.New("a nested job stops waiting once no job of its client has begun or ended for a minute")
+var ErrStalled = errors.New("a nested job gives up after a minute in which no job of its client begins or ends")
 
 // A Spec describes a job.
 type Spec struct {

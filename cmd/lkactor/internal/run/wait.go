@@ -132,9 +132,12 @@ func blockers(resp *pb.AcquireResponse) string {
 // The caller handles interruption by a signal.
 func (f *lockFlags) acquireExit(err error) error {
 	failure, ok := errors.AsType[*client.AcquireError](err)
+	rejection, _ := errors.AsType[*pb.Error](err)
 	switch {
 	case errors.Is(err, errConnectTimeout):
 		return cli.ServiceError(err) // even if a lock was busy before
+	case errors.Is(err, errWaitOver) && rejection.GetQuotaFull():
+		return cli.Exitf(cli.ExitUnavailable, "--wait has elapsed, because %w", rejection)
 	case ok && errors.Is(err, client.ErrReplaced):
 		return cli.Exitf(cli.ExitLocked, "%q: %w", failure.Lock, failure.Err)
 	case errors.Is(err, client.ErrRevoked):
