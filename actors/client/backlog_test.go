@@ -372,3 +372,19 @@ func TestJobsThatExpireInAnOutageStayAheadOfThoseInTheProcess(t *testing.T) {
 		}
 	})
 }
+
+func TestJobThatStartsOverRemembersTheBusyLock(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
+		acquire(t, open(t, c, "holder"), "L")
+		result := startRun(t.Context(), spy.client, client.Job{Locks: claims("L"), Wait: 3 * time.Second})
+		polls, _ := spy.sent("acquire")
+
+		// The time is up before the job has a new session, and the backlog knows of no obstacle.
+		spy.on("open_session", loseRequest)
+		_, err := c.Do(t.Context(), &pb.Request{Op: &pb.Request_CloseSession{
+			CloseSession: &pb.CloseSessionRequest{SessionId: polls[0].GetAcquire().SessionId},
+		}})
+		check(t, err)
+		wantError(t, <-result, client.ErrLocked, context.DeadlineExceeded)
+	})
+}

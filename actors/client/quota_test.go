@@ -96,6 +96,21 @@ func TestRefusedJobsDoNotFloodTheService(t *testing.T) {
 	})
 }
 
+// The session could use up the room that an older job is waiting for.
+func TestRefusedJobClosesItsSession(t *testing.T) {
+	withQuota(t, actors.Quota{Leases: 1}, func(t *testing.T, c *client.Client, _ *atomic.Int64) {
+		startWork(t, c, claims("a")...)
+		ctx, cancel := context.WithCancel(timeout(t, time.Second))
+		defer cancel()
+		onQuota := func(error) {
+			wantEqual(t, "sessions", countSessions(t, c), 1)
+			cancel()
+		}
+		_, err := c.Run(ctx, client.Job{Locks: claims("b"), OnQuota: onQuota}, noWork)
+		wantError(t, err, context.Canceled)
+	})
+}
+
 func TestWideJobGetsInBeforeYoungerOnes(t *testing.T) {
 	withQuota(t, actors.Quota{Leases: 20}, func(t *testing.T, c *client.Client, _ *atomic.Int64) {
 		var wg sync.WaitGroup

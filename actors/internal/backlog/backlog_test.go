@@ -1,6 +1,8 @@
 package backlog
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -155,5 +157,33 @@ func TestOldestJobTriesAloneAfterARefusal(t *testing.T) {
 		f.refuse(burst)
 		time.Sleep(minPause)
 		want("after a short pause", 1)
+	})
+}
+
+func TestJobThatIsAdmittedAsItTimesOutFreesItsSlot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := fleet{Backlog: New()}
+		f.maxStarting = 0
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		late := f.NewJob(ownLock(1))
+		result := make(chan error)
+		go func() { result <- late.Wait(ctx, t.Context()) }()
+		synctest.Wait()
+		f.add(1, ownLock)
+
+		// Holding the mutex lets the timeout wake the job, but not act before the job is admitted.
+		f.lock()
+		<-ctx.Done()
+		synctest.Wait()
+		f.maxStarting = 1
+		f.unlock()
+		if err := <-result; !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatalf("got error %v, want a timeout", err)
+		}
+		late.Leave()
+		if len(f.admitted()) != 1 {
+			t.Error("the next job does not start")
+		}
 	})
 }

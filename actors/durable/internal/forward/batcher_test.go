@@ -295,6 +295,25 @@ func TestAcquiresShareABatchUntilOneIsParked(t *testing.T) {
 	})
 }
 
+func TestAnswerToAParkedCallDoesNotSettleTheRestOfItsBatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		first := h.fallBehind()
+		h.submit(pollRequest("L"))
+		h.submit(pollRequest("L"))
+		first[0].Parked()
+		shared := h.receive(2)
+		h.submit(pollRequest("L"))
+
+		// The leader would hold a small response back until the other call is parked or answered.
+		shared[0].Parked()
+		answer(strings.Repeat("x", 2*smallResponseBytes), shared[0])
+		h.receive(0)
+		shared[1].Parked()
+		h.receive(1)
+	})
+}
+
 func TestReservedCallsDoNotWaitForAcquires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t)
