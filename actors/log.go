@@ -34,9 +34,9 @@ type engineLog struct {
 	done    chan struct{}
 
 	// These are throttled. Events count per user, so that a flood cannot hide those of others.
-	events      *slog.Logger
-	revocations *slog.Logger // these count for the user who revoked, not the owner of the lease
-	rejections  *slog.Logger
+	events        *slog.Logger
+	interventions *slog.Logger // these count for the admin, not for the owner of a revoked lease
+	rejections    *slog.Logger
 }
 
 func newEngineLog(out *slog.Logger) *engineLog {
@@ -50,7 +50,7 @@ func newEngineLog(out *slog.Logger) *engineLog {
 	}
 	l.Logger = slog.New(asyncHandler{out.Handler(), l})
 	l.events = throttle.Logger(l.Logger, throttle.Config{Burst: eventBurst, Interval: eventInterval, Per: "user"})
-	l.revocations = throttle.Logger(l.Logger, throttle.Config{Burst: eventBurst, Interval: eventInterval, Per: "by"})
+	l.interventions = throttle.Logger(l.Logger, throttle.Config{Burst: eventBurst, Interval: eventInterval, Per: "by"})
 	l.rejections = throttle.Logger(l.Logger, throttle.Config{Burst: 1, Interval: time.Second})
 	go l.writePending(out)
 	return l
@@ -88,11 +88,19 @@ func (l *engineLog) event(e *lease.Event, silence feed.Silence) {
 			}
 			cycle = append(cycle, edge)
 		}
-		l.events.Info("aborted a deadlock victim", withSession(e, "cycle", strings.Join(cycle, ", "))...)
+		args := []any{"cycle", strings.Join(cycle, ", ")}
+		if resize := e.Detail.Deadlock.Resize; resize != nil {
+			args = append(args, "resized_pool", resize.Lock, "by", resize.Detail.User)
+		}
+		l.events.Info("aborted a deadlock victim", withSession(e, args...)...)
+	case e.Type == lease.EventSizeSet:
+		l.interventions.Info("set the size of a pool", "lock", e.Lock, "size", e.Detail.Size.Slots, "by", e.Detail.User)
+	case e.Type == lease.EventSizeRemoved:
+		l.interventions.Info("removed the size of a pool", "lock", e.Lock, "by", e.Detail.User)
 	case e.Cause == lease.CauseRevoked && e.Granted():
 		// A forced revocation ends the lease at once, so its event is EventLeaseEnded (N9).
 		force := e.Type != lease.EventRevoked
-		l.revocations.Info("revoked a lease",
+		l.interventions.Info("revoked a lease",
 			withSession(e, "lock", e.Lock, "token", e.Token, "force", force, "by", e.Detail.User)...)
 	case e.IsExpiry():
 		ttl := e.Detail.SessionTTL

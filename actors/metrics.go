@@ -52,7 +52,7 @@ type metrics struct {
 
 	// Only the sequencer's goroutine uses these.
 	byCause  map[lease.Cause][]metric.RecordOption
-	aborting bool // the most recently queued request has already caused a victim
+	aborting bool // the latest queued request or resize has already caused a victim
 }
 
 func newMetrics(meter metric.Meter) (*metrics, error) {
@@ -81,7 +81,7 @@ func newMetrics(meter metric.Meter) (*metrics, error) {
 		grants:    counter("lkactor.grants", "{lease}", "Leases granted, by whether the request had to wait."),
 		refusals:  counter("lkactor.refusals", "{request}", "Acquires that found the lock unavailable and did not wait."),
 		expiries:  counter("lkactor.expiries", "{lease}", "Leases that expired, alone or with their session."),
-		deadlocks: counter("lkactor.deadlocks", "{deadlock}", "Acquires that caused a deadlock."),
+		deadlocks: counter("lkactor.deadlocks", "{deadlock}", "Acquires and resizes that caused a deadlock."),
 		victims:   counter("lkactor.victims", "{session}", "Sessions aborted to break a deadlock."),
 		rejected:  counter("lkactor.requests.rejected", "{request}", "Requests rejected, by user and limit."),
 		waitTime: histogram("lkactor.wait.duration", "s",
@@ -131,6 +131,7 @@ func (m *metrics) observe(handle *sequencer.Handle, journal sequencer.Journal) e
 	visits := counter("lkactor.graph.visits", "{edge}", "Edges examined by deadlock searches.")
 	sessions := gauge("lkactor.sessions", "{session}", "Open sessions in the cluster.")
 	waiting := gauge("lkactor.waiting", "{request}", "Queued requests in the cluster.")
+	paused := gauge("lkactor.paused_pools", "{pool}", "Pools in the cluster whose stored size is 0.")
 	oldestWait, err := m.meter.Float64ObservableGauge("lkactor.oldest_wait", metric.WithUnit("s"),
 		metric.WithDescription("The longest that a queued job has waited in all, or 0. Only the leader reports it."))
 	errs = append(errs, err)
@@ -190,6 +191,7 @@ func (m *metrics) observe(handle *sequencer.Handle, journal sequencer.Journal) e
 		o.ObserveInt64(visits, int64(stats.Visits))
 		o.ObserveInt64(sessions, int64(stats.Clients))
 		o.ObserveInt64(waiting, int64(stats.Waiters))
+		o.ObserveInt64(paused, int64(stats.PausedPools))
 		o.ObserveInt64(leader, oneIf(stats.Leader))
 		if stats.Leader {
 			o.ObserveFloat64(oldestWait, stats.OldestWait.Seconds())
@@ -203,7 +205,7 @@ func (m *metrics) observe(handle *sequencer.Handle, journal sequencer.Journal) e
 	}
 	m.registration, err = m.meter.RegisterCallback(collect,
 		operations, visits, sessions, waiting, oldestWait, dropped, leader, cluster, used, quota,
-		ready, voters, reachable, elections, snapshots, refusingHold)
+		ready, voters, reachable, elections, snapshots, refusingHold, paused)
 	return err
 }
 
@@ -266,9 +268,11 @@ func (m *metrics) recordEvent(e *lease.Event) {
 		if e.IsExpiry() {
 			m.expiries.Add(ctx, 1)
 		}
+	case lease.EventSizeSet, lease.EventSizeRemoved:
+		m.aborting = false
 	case lease.EventDeadlock:
-		// Each victim has its own event, but all victims of one acquire count as one deadlock. No
-		// set moves between them, and one that closes another deadlock is queued first (N15).
+		// Each victim has its own event, but all victims of one acquire or resize count as one deadlock.
+		// No set moves between them, and one that closes another deadlock is queued first (N15).
 		if !m.aborting {
 			m.aborting = true
 			m.deadlocks.Add(ctx, 1)

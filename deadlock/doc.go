@@ -1,5 +1,5 @@
 // Package deadlock maintains the wait-for graph and chooses deadlock victims (rules D1 to D6, N8,
-// N11 and N15). The package is plumbing, with no compatibility promise.
+// N11, N15 and N16). The package is plumbing, with no compatibility promise.
 //
 // [Graph] is a deterministic state machine that is built incrementally from the locks' events.
 // [Actor] owns a Graph and runs it as a Proto.Actor actor.

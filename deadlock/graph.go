@@ -43,6 +43,7 @@ type lockNode struct {
 	name    string
 	holders slicemap.Map[*clientNode, blocker]
 	queue   queue.Queue[*clientNode]
+	size    *lease.Size
 
 	lockMarks
 }
@@ -74,6 +75,8 @@ func (g *Graph) Handle(request any, r *Response) (response any, err error) {
 		err = g.remove(req.Lock)
 	case *FindVictims:
 		victims, err = g.findVictims(req)
+	case *FindResizeVictims:
+		victims = g.findResizeVictims(req.Lock)
 	case *FindCircular:
 		circular = g.findCircular(req)
 	default:
@@ -93,6 +96,7 @@ func (g *Graph) update(req *Update) error {
 		return fmt.Errorf("deadlock: Update.Lock must not be negative, got %d", req.Lock)
 	}
 	l := node(&g.locks, req.Lock)
+	l.size = req.Size
 	for i := range req.Events {
 		e := &req.Events[i]
 		if err := g.apply(l, e); err != nil {
@@ -197,7 +201,7 @@ func (g *Graph) findVictims(req *FindVictims) ([]*lease.ClientInfo, error) {
 	}
 	g.summary.Cycles++
 	if req.Rule == Stuck {
-		return g.findStuck().victims(r), nil
+		return g.findStuck().victims(r.waitsFor), nil
 	}
 	victims := g.victims(r)
 	if len(victims) == 0 {
@@ -205,6 +209,15 @@ func (g *Graph) findVictims(req *FindVictims) ([]*lease.ClientInfo, error) {
 			"each client needs its own Age", req.Requester.Name)
 	}
 	return victims, nil
+}
+
+func (g *Graph) findResizeVictims(lock int) []*lease.ClientInfo {
+	l := g.lock(lock)
+	if l == nil {
+		return nil
+	}
+	g.searchFrom(nil, l)
+	return g.findStuck().victims(l)
 }
 
 // waiter returns the node of a client, or an error if the client is not queued.

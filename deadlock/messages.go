@@ -10,6 +10,7 @@ import "github.com/leasekeeper/lkactor/lockactor/lease"
 type Update struct {
 	// Lock is a small number, from 0, that identifies the lock until it is removed.
 	Lock   int
+	Size   *lease.Size // the lock's stored size after the events, or nil (N16)
 	Events []lease.Event
 }
 
@@ -44,8 +45,16 @@ type FindVictims struct {
 	Rule      Rule
 }
 
+// FindResizeVictims is like [FindVictims] under the rule Stuck, after the size of a lock has changed
+// (N16). A lower size lowers the need of the lock's waiters, so they may now depend on holders that
+// wait for them. It finds none if the lock is not in the graph.
+type FindResizeVictims struct {
+	Lock int
+}
+
 // Explain is the query that describes the cycles through Requester that caused Victim to be chosen.
 // The response is a *lease.Deadlock. Explain is invalid unless Victim is on one of those cycles.
+// To explain the victim of a resize, name it as the Requester too.
 type Explain struct {
 	Requester *lease.ClientInfo
 	Victim    *lease.ClientInfo

@@ -10,9 +10,9 @@ import (
 // A stuckSet is the largest set of a subgraph's waiters in which each one waits for a lock that has
 // at least its need of holders in the set (N11). Its members wait forever unless one is aborted.
 //
-// No session is stuck between operations. A request can therefore make sessions stuck only if it
-// makes the requester stuck, and each of them then has a path to the requester within the set. So a
-// member is on a cycle through the requester if and only if the requester has a path to it.
+// No session is stuck between operations. A new request or a new size changes the needs in only one
+// queue, so each session that it makes stuck has a path to that lock within the set. A member is
+// therefore on a cycle through the lock if and only if the lock has a path to it.
 type stuckSet struct {
 	*subgraph
 	has     []bool   // by waiter
@@ -86,20 +86,20 @@ func (s *stuckSet) remove(pending []int) (removed []int) {
 	return removed
 }
 
-// victims returns the sessions to abort after r has joined a queue, youngest first. It assumes that
-// no abort raises a need.
+// victims returns the sessions to abort after a need in the queue of l has changed, youngest first.
+// It assumes that no abort raises a need.
 //
-// Rules D3 to D6 abort the youngest member that r has a path to, and then search again, which is
-// quadratic if there are many victims. Two passes give the same result:
+// The rules abort the youngest member that l has a path to, and then search again, which is
+// quadratic if there are many victims (D3 to D6). Two passes give the same result:
 //
-//  1. Remove the youngest member, with all that can finish as a result, and repeat that until r is
-//     gone. Each such step is a round. It does no harm to remove a member that r has no path to,
-//     because no member that r has a path to depends on it.
-//  2. Put the rounds back, last first, and extend the paths from r after each. The youngest member
-//     of a round is a victim if r has a path to it by then.
+//  1. Remove the youngest member, with all that can finish as a result, and repeat that until the
+//     set is empty. Each such step is a round. It does no harm to remove a member that l has no path
+//     to, because no member that l has a path to depends on it.
+//  2. Put the rounds back, last first, and extend the paths from l after each. The youngest member
+//     of a round is a victim if l has a path to it by then.
 //
 // Each pass examines a holder at most once (S).
-func (s *stuckSet) victims(r *clientNode) []*lease.ClientInfo {
+func (s *stuckSet) victims(l *lockNode) []*lease.ClientInfo {
 	var members []int
 	for w := range s.waiters {
 		if s.has[w] {
@@ -112,15 +112,19 @@ func (s *stuckSet) victims(r *clientNode) []*lease.ClientInfo {
 
 	var rounds [][]int
 	for _, w := range members {
-		if s.has[w] && s.contains(r) {
+		if s.has[w] {
 			rounds = append(rounds, s.remove([]int{w}))
 		}
 	}
 
 	var victims []*lease.ClientInfo
 	hasPath := make([]bool, len(s.waiters)) // a path through the set ends at this waiter
-	hasPath[r.subIndex] = true
+	for _, holder := range s.locks[l.subIndex].holders {
+		*s.visits++
+		hasPath[holder] = true
+	}
 	followed := make([]bool, len(s.locks))
+	followed[l.subIndex] = true
 	for _, round := range slices.Backward(rounds) {
 		for _, w := range round {
 			s.has[w] = true

@@ -28,6 +28,8 @@ type Lock struct {
 	slots     slotSet                                // the semaphore slots in use (N11)
 	skips     skipIndex                              // the queued requests with a version or value
 
+	limit uint32      // see Summary.Limit
+	size  *lease.Size // replaces the limits of the requests, unless it is nil (N16)
 	store cell.Cell
 }
 
@@ -99,6 +101,8 @@ func (l *Lock) execute(command any, r *Response) error {
 			return fmt.Errorf("lockactor: MarkDone.Value %w", err)
 		}
 		r.OK = l.markDone(c, r)
+	case *Resize:
+		l.resize(c, r)
 	case *RaiseFloor:
 		if c.Floor > lease.MaxTokenFloor {
 			return fmt.Errorf("lockactor: RaiseFloor.Floor must be at most 2^61, got %d", c.Floor)
@@ -115,8 +119,7 @@ func (l *Lock) loadAndExecute(c *Load, r *Response) error {
 	if _, nested := c.Then.(*Load); nested {
 		return errors.New("lockactor: Load.Then must not be another Load")
 	}
-	// Only an idle lock is ever replaced, so these fields are all of its state.
-	previous := State{Name: l.name, LastToken: l.counter, Store: l.store}
+	previous := l.idleState() // only an idle lock is ever replaced
 	err := l.load(&c.State)
 	if err != nil || c.Then == nil {
 		return err
@@ -124,7 +127,8 @@ func (l *Lock) loadAndExecute(c *Load, r *Response) error {
 	err = l.execute(c.Then, r)
 	if err != nil {
 		// An invalid request must change nothing, so undo the load.
-		*l = Lock{name: previous.Name, counter: previous.LastToken, store: previous.Store}
+		*l = Lock{}
+		l.setIdleState(&previous)
 	}
 	return err
 }
@@ -155,6 +159,9 @@ func (l *Lock) acquire(c *Acquire, r *Response) error {
 		return nil
 	}
 
+	if o.Limit != 0 {
+		l.limit = o.Limit
+	}
 	n := l.newNode(request)
 	if !mustWait {
 		l.grant(n, c.Now, r)
@@ -200,18 +207,18 @@ func CheckOptions(o *lease.Options) error {
 	return nil
 }
 
-// compatible reports whether a request with options o can hold the lock now (L1, N10, N11).
+// compatible reports whether a request with options o can hold the lock now (L1, N10, N11, N16).
 func (l *Lock) compatible(o *lease.Options) bool {
 	switch {
 	case l.minHold != nil:
 		return false
+	case o.Limit != 0 && uint32(l.holders.Len()) >= l.size.Limit(o.Limit):
+		return false
 	case l.holders.Len() == 0:
 		return true
-	case o.Mode != lease.Shared || l.holders.First().Mode != lease.Shared:
-		// All holders have the same mode, so the first one stands for the rest.
-		return false
 	}
-	return o.Limit == 0 || uint32(l.holders.Len()) < o.Limit
+	// All holders have the same mode, so the first one stands for the rest.
+	return o.Mode == lease.Shared && l.holders.First().Mode == lease.Shared
 }
 
 // isFree reports whether a request with options o and the given arrival number can be granted now.
@@ -248,6 +255,7 @@ func (l *Lock) grant(n *node, now lease.Instant, r *Response) *lease.Event {
 		n.Deadline = now.Add(n.TTL)
 	}
 	if n.Limit != 0 {
+		n.Limit = l.size.Limit(n.Limit) // so that the slot stays below it, however the size changes
 		n.Slot = l.slots.lowestFree()
 	}
 	if n.Latest != 0 {
@@ -257,6 +265,20 @@ func (l *Lock) grant(n *node, now lease.Instant, r *Response) *lease.Event {
 	granted := r.emit(lease.EventGranted, 0, now, &n.Entry)
 	granted.Waited = waited
 	return granted
+}
+
+// resize changes the size for all requests that are still to be granted. The holders stay, even if
+// there are now too many.
+func (l *Lock) resize(c *Resize, r *Response) {
+	l.size = nil
+	eventType := lease.EventSizeRemoved
+	if c.Slots != nil {
+		l.size = &lease.Size{Slots: *c.Slots, User: c.User, Since: c.Now}
+		eventType = lease.EventSizeSet
+	}
+	resized := r.emit(eventType, 0, c.Now, &lease.Entry{Lock: l.name, Options: lease.Options{Limit: l.limit}})
+	resized.Detail = &lease.EventDetail{User: c.User, Size: l.size}
+	l.advance(c.Now, r)
 }
 
 func (l *Lock) renew(c *Renew, r *Response) bool {

@@ -124,6 +124,13 @@ type MarkDone struct {
 	Token lease.Token
 }
 
+// Resize is the command that stores or removes the lock's size, and then advances the queue (N16).
+type Resize struct {
+	Now   lease.Instant
+	Slots *uint32 // nil removes the size
+	User  string
+}
+
 // RaiseFloor is the command that raises the counter and the highest accepted token to at least
 // Floor (E4). It is invalid if Floor exceeds [lease.MaxTokenFloor].
 type RaiseFloor struct {
@@ -159,6 +166,12 @@ type Summary struct {
 	Values     int
 	ValueBytes int  // the total length of the keys and values
 	MinHold    bool // an ended lease blocks the lock (N10)
+
+	// Limit is the limit that the lock's jobs name: that of the last request that had one and was
+	// queued or granted. It affects no grant. It outlasts the request, so that an operator can be told
+	// whether an idle lock is a pool, and whether a size exceeds what its jobs expect.
+	Limit uint32
+	Size  *lease.Size // nil unless one is stored (N16)
 
 	// Turn is the session whose set is first in the queue and compatible, or nil. The queue stands
 	// still until the lock's owner sends [GrantTurn], or withdraws that request (N15).
@@ -217,6 +230,8 @@ type State struct {
 	Name      string
 	LastToken lease.Token
 	Store     cell.Cell
+	Limit     uint32 // see Summary.Limit
+	Size      *lease.Size
 	Entries   []lease.Entry // the holders in token order, then the queue
 	MinHold   *lease.Entry
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/leasekeeper/lkactor/lockactor/cell"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
@@ -22,6 +21,8 @@ func (l *Lock) summary() Summary {
 		Values:     l.store.Len(),
 		ValueBytes: l.store.Bytes(),
 		MinHold:    l.minHold != nil,
+		Limit:      l.limit,
+		Size:       l.size,
 	}
 	if n := l.turn(); n != nil {
 		s.Turn = n.Client
@@ -72,26 +73,35 @@ func clone(e *lease.Entry) *lease.Entry {
 	return new(*e)
 }
 
+// idleState returns the part of the state that an idle lock has too. It shares the lock's store.
+func (l *Lock) idleState() State {
+	return State{Name: l.name, LastToken: l.counter, Store: l.store, Limit: l.limit, Size: l.size}
+}
+
+func (l *Lock) setIdleState(s *State) {
+	l.name = s.Name
+	l.counter = s.LastToken
+	l.store = s.Store
+	l.limit = s.Limit
+	l.size = s.Size
+}
+
 func (l *Lock) state() *State {
-	entries := appendEntries(nil, &l.holders, math.MaxInt)
-	entries = appendEntries(entries, &l.queue, math.MaxInt)
-	return &State{
-		Name:      l.name,
-		LastToken: l.counter,
-		Store:     l.store.Clone(),
-		Entries:   entries,
-		MinHold:   clone(l.minHold),
-	}
+	s := l.idleState()
+	s.Store = l.store.Clone()
+	s.Entries = appendEntries(nil, &l.holders, math.MaxInt)
+	s.Entries = appendEntries(s.Entries, &l.queue, math.MaxInt)
+	s.MinHold = clone(l.minHold)
+	return &s
 }
 
 func (l *Lock) unload() (*State, error) {
 	if l.inUse() {
 		return nil, fmt.Errorf("lockactor: lock %q is in use and cannot be unloaded", l.name)
 	}
-	s := &State{Name: l.name, LastToken: l.counter, Store: l.store}
-	l.name = ""
-	l.store = cell.Cell{}
-	return s, nil
+	s := l.idleState()
+	l.setIdleState(&State{})
+	return &s, nil
 }
 
 func (l *Lock) load(s *State) error {
@@ -115,9 +125,7 @@ func (l *Lock) load(s *State) error {
 		}
 		*l = loaded
 	}
-	l.name = s.Name
-	l.counter = s.LastToken
-	l.store = s.Store
+	l.setIdleState(s)
 	return nil
 }
 
@@ -159,6 +167,9 @@ func (l *Lock) loadEntries(s *State) error {
 		l.addHolder(l.newNode(e))
 	}
 
+	// The holders have been checked against the limits that they record. The size applies only to the
+	// queue.
+	l.size = s.Size
 	if l.queue.Len() > 0 && l.compatible(&l.queue.First().Options) {
 		return errors.New("the first waiter should have been granted the lock")
 	}

@@ -48,8 +48,9 @@ var (
 	// ErrStaleToken means that the store has accepted a higher token for the lock. It is the same
 	// error as fence.ErrStaleToken, so one check covers the built-in store and your own.
 	ErrStaleToken error = lease.StaleToken
-	// ErrOutcomeUnknown means that a Write, a Delete or a cluster action of package durable may
-	// have taken effect, or may still do so. It is the same error as fence.ErrOutcomeUnknown.
+	// ErrOutcomeUnknown means that a Write, a Delete, a change of a pool's size or a cluster action of
+	// package durable may have taken effect, or may still do so. It is the same error as
+	// fence.ErrOutcomeUnknown.
 	ErrOutcomeUnknown = lease.ErrOutcomeUnknown
 	// ErrInvalidArgument means that a request or Config is malformed. Nothing has changed.
 	ErrInvalidArgument = transport.ErrInvalidArgument
@@ -61,6 +62,9 @@ var (
 	// user is not allowed to make the request. Once Dial has succeeded, a call that fails
 	// authentication is retried for 15 s.
 	ErrPermissionDenied = transport.ErrPermissionDenied
+	// ErrNotPool means that a size was to be changed for a lock that has none, and of which no job is
+	// known to have asked for a slot. The name is probably misspelled. Nothing has changed.
+	ErrNotPool = transport.ErrNotPool
 	// ErrStopped means that the embedded engine has stopped.
 	ErrStopped = transport.ErrStopped
 )
@@ -158,7 +162,7 @@ func (e *AcquireError) Error() string {
 	return message
 }
 
-// describeBlockers describes the holders and the minimum hold in resp, which may be nil.
+// describeBlockers describes the holders, the minimum hold and the size in resp, which may be nil.
 func describeBlockers(resp *pb.AcquireResponse) []string {
 	var details []string
 	for _, holder := range resp.GetHolders() {
@@ -172,6 +176,9 @@ func describeBlockers(resp *pb.AcquireResponse) []string {
 		session := describeSession(hold.GetSession())
 		remaining := hold.Remaining.AsDuration().Round(time.Millisecond)
 		details = append(details, fmt.Sprintf("minimum hold of %s ends in %v", session, remaining))
+	}
+	if resp != nil && resp.Size != nil {
+		details = append(details, pb.DescribeSize(*resp.Size))
 	}
 	return details
 }

@@ -5,6 +5,7 @@ import (
 	"iter"
 	"time"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -35,24 +36,25 @@ func (c *Client) GetWaitChain(ctx context.Context, id string) (*WaitChain, error
 	return resp.GetGetWaitChain(), err
 }
 
-// Locks iterates in name order over the locks that start with prefix and have a holder, waiter or
-// minimum hold. It reads a page at a time, so a long list is not a snapshot. An error ends the
-// iteration. Each lock lists at most 10 holders and 10 waiters; HolderCount and WaiterCount have the
-// totals.
+// Locks iterates in name order over the locks that start with prefix and have a holder, waiter,
+// minimum hold or stored size. It reads a page at a time, so a long list is not a snapshot. An error
+// ends the iteration. Each lock lists at most 10 holders and 10 waiters; HolderCount and WaiterCount
+// have the totals.
 func (c *Client) Locks(ctx context.Context, prefix string) iter.Seq2[*LockStatus, error] {
-	return c.locks(ctx, prefix, false)
+	return c.locks(ctx, &pb.ListLocksRequest{Prefix: prefix})
 }
 
 // ContendedLocks is like [Client.Locks] for the locks that have waiters. The service does the
 // filtering, so the cost does not depend on the number of other locks.
 func (c *Client) ContendedLocks(ctx context.Context, prefix string) iter.Seq2[*LockStatus, error] {
-	return c.locks(ctx, prefix, true)
+	return c.locks(ctx, &pb.ListLocksRequest{Prefix: prefix, Contended: true})
 }
 
-func (c *Client) locks(ctx context.Context, prefix string, contended bool) iter.Seq2[*LockStatus, error] {
+func (c *Client) locks(ctx context.Context, filter *pb.ListLocksRequest) iter.Seq2[*LockStatus, error] {
 	return paginate(func(cursor string) ([]*LockStatus, string, error) {
-		req := &pb.ListLocksRequest{Prefix: prefix, Cursor: cursor, Contended: contended}
-		resp, err := c.do(ctx, "list locks", prefix, &pb.Request{Op: &pb.Request_ListLocks{ListLocks: req}})
+		req := proto.CloneOf(filter)
+		req.Cursor = cursor
+		resp, err := c.do(ctx, "list locks", req.Prefix, &pb.Request{Op: &pb.Request_ListLocks{ListLocks: req}})
 		return resp.GetListLocks().GetLocks(), resp.GetListLocks().GetNextCursor(), err
 	})
 }

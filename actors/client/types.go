@@ -37,6 +37,10 @@ type WaitChain = pb.GetWaitChainResponse
 // the cycle for a deadlock victim. See [pb.AcquireResponse] for its fields.
 type AcquireResponse = pb.AcquireResponse
 
+// A ResizeResult describes a pool after its size has changed. PreviousSize is nil if it had none.
+// Limit is the limit that its jobs name; with a larger size, they get slots from that number up.
+type ResizeResult = pb.ResizeResponse
+
 // A Mode determines which leases can hold a lock at the same time.
 type Mode = pb.Mode
 
@@ -84,6 +88,10 @@ const (
 	EventSessionOpened EventType = pb.EventType_EVENT_TYPE_SESSION_OPENED
 	// EventSessionEnded means that a session was closed, expired or was revoked by force.
 	EventSessionEnded EventType = pb.EventType_EVENT_TYPE_SESSION_ENDED
+	// EventSizeSet means that User stored the Size of a pool.
+	EventSizeSet EventType = pb.EventType_EVENT_TYPE_SIZE_SET
+	// EventSizeRemoved means that User removed the size of a pool.
+	EventSizeRemoved EventType = pb.EventType_EVENT_TYPE_SIZE_REMOVED
 )
 
 // A Cause says why the subject of an [Event] ended or was revoked. Later releases may add causes.

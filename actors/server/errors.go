@@ -22,7 +22,7 @@ func statusCode(reason pb.Reason) connect.Code {
 	case pb.Reason_REASON_SESSION_NOT_FOUND:
 		return connect.CodeNotFound
 	case pb.Reason_REASON_STALE_REQUEST, pb.Reason_REASON_STALE_TOKEN, pb.Reason_REASON_LEASE_NOT_FOUND,
-		pb.Reason_REASON_CLUSTER_STATE:
+		pb.Reason_REASON_CLUSTER_STATE, pb.Reason_REASON_NOT_A_POOL:
 		return connect.CodeFailedPrecondition
 	case pb.Reason_REASON_UNAUTHENTICATED:
 		return connect.CodeUnauthenticated

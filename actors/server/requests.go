@@ -45,7 +45,7 @@ func (s *Server) registerOp(mux *http.ServeMux, op protoreflect.FieldDescriptor)
 		req := new(pb.Request)
 		req.ProtoReflect().Set(op, protoreflect.ValueOfMessage(in.ProtoReflect()))
 		user := exchangeOf(ctx).User
-		s.auditRevocation(user, req)
+		s.auditIntervention(user, req)
 		resp, err := s.roundTrip(ctx, user, req)
 		if err != nil {
 			return nil, err
@@ -64,7 +64,7 @@ func (s *Server) batch(ctx context.Context, req *pb.BatchRequest, send sendFunc)
 		return x.reject(err)
 	}
 	for _, r := range req.Requests {
-		s.auditRevocation(x.User, r)
+		s.auditIntervention(x.User, r)
 	}
 
 	pending := s.submit(ctx, x.User, req.Requests)

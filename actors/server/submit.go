@@ -53,9 +53,9 @@ func (s *Server) submit(ctx context.Context, user *access.User, requests []*pb.R
 	return c
 }
 
-// auditRevocation logs req if it is a revocation by a cluster admin. Revocations by prefix admins
-// could flood the log, so they appear only in the engine's rate-limited records.
-func (s *Server) auditRevocation(user *access.User, req *pb.Request) {
+// auditIntervention logs req if it is a revocation or a resize by a cluster admin. Those by prefix
+// admins could flood the log, so they appear only in the engine's rate-limited records.
+func (s *Server) auditIntervention(user *access.User, req *pb.Request) {
 	if request.Is(req, request.Audited) && user.Has(access.RoleAdmin, "") {
 		s.audit(user, request.Message(req))
 	}

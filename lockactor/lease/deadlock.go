@@ -19,6 +19,10 @@ type Deadlock struct {
 	Lock      string      // the lock that it asked for
 	Victim    *ClientInfo // the youngest client on a cycle (D4)
 
+	// Resize is set instead of Requester and Lock if a change of a pool's size has caused the deadlock
+	// (N16). The fields below then describe the cycles through the victim.
+	Resize *Event
+
 	// Through is a short cycle that includes the victim. It starts and ends at the requester. In a
 	// live engine, it starts at the victim instead, may be truncated, and may avoid the requester.
 	Through []Wait

@@ -19,6 +19,12 @@ const (
 	EventClientEnded                         // a session ended (N3) or a victim was unregistered (D5)
 )
 
+// The event types for the size of a pool (N16). The numbers in between occur only in the history.
+const (
+	EventSizeSet     EventType = iota + 20 // a user stored a size
+	EventSizeRemoved                       // a user removed the size
+)
+
 // A Cause is why something ended or was revoked. Its values match those of the protobuf enum.
 type Cause uint8
 
@@ -62,7 +68,8 @@ type Event struct {
 	At        Instant // when the change took effect, which may be before it was noticed (T3)
 
 	// Entry is the lease or request after the change. An event about a client sets only Client
-	// (and Lock, for a deadlock). A rejected write sets only Lock and Token.
+	// (and Lock, for a deadlock). A rejected write sets only Lock and Token. An event about a size
+	// sets Lock, and Limit to the limit that the lock's jobs name.
 	Entry
 
 	Waited Duration     // for EventGranted and EventWithdrawn: the wait so far, in all queues
@@ -74,10 +81,14 @@ func (e *Event) IsExpiry() bool {
 	return e.Type == EventLeaseEnded && (e.Cause == CauseExpired || e.Cause == CauseSessionExpired)
 }
 
+// IsResize reports whether e stores or removes the size of a pool.
+func (e *Event) IsResize() bool { return e.Type == EventSizeSet || e.Type == EventSizeRemoved }
+
 // EventDetail holds the rarely used fields of an [Event].
 type EventDetail struct {
 	Deadlock *Deadlock // for EventDeadlock
-	User     string    // for CauseRevoked and EventWriteRejected: who sent the request
+	User     string    // who has revoked, resized or sent the rejected write
+	Size     *Size     // for EventSizeSet
 	Key      string    // for EventWriteRejected
 	Accepted Token     // for EventWriteRejected: the highest token that the store has accepted
 

@@ -45,7 +45,7 @@ type Options struct {
 	Mode     Mode
 	NoWait   bool
 	MaxQueue uint32   // the highest acceptable queue position
-	Limit    uint32   // the size of the semaphore (N11)
+	Limit    uint32   // the number of slots (N11); in a lease, the number that was in force (N16)
 	TTL      Duration // counted from the grant
 	MinHold  Duration // counted from the grant (N10)
 	Latest   int64    // the version of the work (N13)

@@ -44,7 +44,7 @@ const (
 	RoleViewer
 	// RoleUser may also open sessions, acquire locks and use the store.
 	RoleUser
-	// RoleAdmin may also revoke leases.
+	// RoleAdmin may also revoke leases and resize pools.
 	RoleAdmin
 )
 

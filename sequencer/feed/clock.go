@@ -45,8 +45,8 @@ func (c Clock) Mark() *pb.Event {
 	return &pb.Event{Type: pb.EventType_EVENT_TYPE_PROGRESS, Command: c.applied, Time: c.wall(c.now)}
 }
 
-// Repeat returns the events that began the leases, requests and minimum holds of a snapshot, oldest
-// first. The snapshot must be of the clock's command. Repeat does not close it.
+// Repeat returns the events that began the leases, requests, minimum holds and sizes of a snapshot,
+// oldest first. The snapshot must be of the clock's command. Repeat does not close it.
 func (c Clock) Repeat(s machine.Snapshot) ([]*pb.Event, error) {
 	sessions, locks, err := readEntries(s)
 	if err != nil {
@@ -62,6 +62,10 @@ func (c Clock) Repeat(s machine.Snapshot) ([]*pb.Event, error) {
 		events = append(events, e)
 	}
 	for _, l := range locks {
+		if size := l.Size; size != nil {
+			e := &pb.Event{Type: pb.EventType_EVENT_TYPE_SIZE_SET, Size: &size.Slots, User: size.User, Limit: l.Limit}
+			add(e, l.Name, size.Since, int64(lease.Never))
+		}
 		var ahead int64 // the time of the previous request in the queue
 		for _, entry := range l.Entries {
 			e := entryEvent(entry, sessions[entry.SessionId])
@@ -88,7 +92,7 @@ func (c Clock) Repeat(s machine.Snapshot) ([]*pb.Event, error) {
 	return events, nil
 }
 
-// readEntries returns the sessions of a snapshot by ID, and the locks that are in use.
+// readEntries returns the sessions of a snapshot by ID, and the locks that are in use or have a size.
 func readEntries(s machine.Snapshot) (sessions map[string]*pb.SessionInfo, locks []*pb.LockState, err error) {
 	sessions = make(map[string]*pb.SessionInfo)
 	for {
@@ -103,8 +107,11 @@ func readEntries(s machine.Snapshot) (sessions map[string]*pb.SessionInfo, locks
 			if info := record.GetSession().GetInfo(); info != nil {
 				sessions[info.Id] = info
 			}
-			if l := record.GetLock(); len(l.GetEntries()) > 0 || l.GetMinHold() != nil {
-				locks = append(locks, &pb.LockState{Name: l.Name, Entries: l.Entries, MinHold: l.MinHold})
+			if l := record.GetLock(); len(l.GetEntries()) > 0 || l.GetMinHold() != nil || l.GetSize() != nil {
+				// The values are left out, because they may be large.
+				locks = append(locks, &pb.LockState{
+					Name: l.Name, Entries: l.Entries, MinHold: l.MinHold, Limit: l.Limit, Size: l.Size,
+				})
 			}
 		}
 	}

@@ -109,7 +109,9 @@ func changeEvent(c *change, cmd *pb.Command, clock Clock) *pb.Event {
 }
 
 func addDeadlock(e *pb.Event, d *lease.Deadlock) {
-	e.ClosedBy = &pb.Event{Lock: d.Lock, Session: wire.Session(d.Requester)}
+	if d.Requester != nil {
+		e.ClosedBy = &pb.Event{Lock: d.Lock, Session: wire.Session(d.Requester)}
+	}
 	e.CycleSize = uint32(d.Count)
 	for _, c := range d.Members {
 		e.Deadlocked = append(e.Deadlocked, wire.BriefSession(c))
@@ -183,7 +185,10 @@ func refusalEvent(resp *pb.AcquireResponse, clock Clock) *pb.Event {
 		HolderCount: resp.HolderCount,
 		WaiterCount: resp.WaiterCount,
 	}
-	// The sessions are copied, because the response goes to a caller who may modify it.
+	// The rest is copied, because the response goes to a caller who may modify it.
+	if resp.Size != nil {
+		e.Size = new(*resp.Size)
+	}
 	if hold := resp.MinHold; hold != nil {
 		until := clock.now.Add(lease.Duration(hold.Remaining.AsDuration()))
 		e.Blocker = &pb.Event{Session: proto.CloneOf(hold.Session), Token: hold.Token, Until: clock.wall(until)}

@@ -58,7 +58,7 @@ func (e *loggedEvent) size() int {
 // redacted returns e as the user may see it.
 func (e *loggedEvent) redacted(revision uint64, user *access.User) *pb.Event {
 	out := wire.Event(&e.Event, revision, e.epoch)
-	wire.RedactCycle(out.Cycle, user)
+	wire.RedactDeadlock(out, user)
 	return out
 }
 

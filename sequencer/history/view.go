@@ -34,10 +34,7 @@ func (v *view) admit(e *pb.Event) bool {
 		v.sessions.add(e.Session.Id)
 	}
 
-	wire.RedactCycle(e.Cycle, v.user)
-	if e.ClosedBy != nil && !v.user.Has(access.RoleViewer, e.ClosedBy.Lock) {
-		e.ClosedBy = &pb.Event{Lock: access.Redacted, Session: &pb.SessionInfo{Name: access.Redacted}}
-	}
+	wire.RedactDeadlock(e, v.user)
 	e.Deadlocked = slices.DeleteFunc(e.Deadlocked, func(s *pb.SessionInfo) bool { return !v.owns(s.User) })
 	if e.Error != nil && e.Error.Reason != pb.Reason_REASON_UNSPECIFIED && !v.owns(e.User) {
 		e.Error.Message = DescribeReason(e.Error.Reason) // the message may name another lock

@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/leasekeeper/lkactor/deadlock"
@@ -64,38 +65,50 @@ func (m *Machine) deadlockRule() deadlock.Rule {
 	return deadlock.Stuck
 }
 
+// A trigger is the change that may have closed a deadlock.
+type trigger struct {
+	requester *clientRecord // has just made a request, or is nil
+	resize    *lease.Event  // has just changed a pool's size, if requester is nil
+}
+
 // breakCycles aborts clients until the request that c has just made, if it is queued, is in no
 // deadlock. It returns their names in abort order (D2 to D6, N8, N11).
-//
-// One search is linear in what is reachable from c, and usually finds all victims. An abort that
-// raises a need, or lets a waiter join a lock's holders, requires another. In the worst case, the
-// work is therefore linear per victim.
 func (m *Machine) breakCycles(c *clientRecord) (aborted []string) {
 	m.releaseAbandoned() // the request may have replaced sets that hold leases
 	if c.Waiting == "" {
 		return nil
 	}
+	return m.abortVictims(trigger{requester: c})
+}
+
+// abortVictims aborts clients until t is the cause of no deadlock. It returns their names in abort
+// order.
+//
+// One search is linear in what is reachable from t, and usually finds all victims. An abort that
+// raises a need, or lets a waiter join a lock's holders, requires another. In the worst case, the
+// work is therefore linear per victim.
+func (m *Machine) abortVictims(t trigger) (aborted []string) {
 	explanations := maxExplained
 	if m.live != nil {
 		explanations = maxLiveExplained
 	}
 
-	victims := m.findVictims(c)
+	victims := m.findVictims(t)
 	for len(victims) > 0 {
 		victim := m.clients.at(victims[0].Index)
 		victims = victims[1:]
 		if m.observed() {
-			m.emitDeadlock(c, victim, len(aborted) < explanations)
+			m.emitDeadlock(t, victim, len(aborted) < explanations)
 		}
 		aborted = append(aborted, victim.info.Name)
 		raisedNeeds := m.graph.RaisedNeeds
 		joined := m.abort(victim)
-		if c.Waiting == "" {
-			break // c was aborted or has been granted the lock, so no deadlock remains (D6)
+		if t.requester != nil && t.requester.Waiting == "" {
+			break // it was aborted or has been granted the lock, so no deadlock remains (D6)
 		}
 		raisedNeed := m.graph.RaisedNeeds > raisedNeeds && m.deadlockRule() == deadlock.Stuck
 		if joined || raisedNeed {
-			victims = m.findVictims(c)
+			victims = m.findVictims(t)
 		}
 	}
 	return aborted
@@ -123,15 +136,16 @@ func (m *Machine) explain(requester, victim *lease.ClientInfo) *lease.Deadlock {
 }
 
 // emitDeadlock emits the deadlock event for victim, with or without its cycle (A3).
-func (m *Machine) emitDeadlock(requester, victim *clientRecord, withCycle bool) {
-	d := &lease.Deadlock{
-		Requester:   requester.info,
-		Lock:        requester.Waiting,
-		Victim:      victim.info,
-		Unexplained: true,
-	}
+func (m *Machine) emitDeadlock(t trigger, victim *clientRecord, withCycle bool) {
+	from := cmp.Or(t.requester, victim) // the cycles through this client explain the victim
+	d := &lease.Deadlock{Requester: from.info, Lock: from.Waiting, Victim: victim.info, Unexplained: true}
 	if withCycle {
-		d = m.explain(requester.info, victim.info)
+		d = m.explain(from.info, victim.info)
+	}
+	if t.resize != nil {
+		d.Requester = nil
+		d.Lock = ""
+		d.Resize = t.resize
 	}
 	m.emit(&lease.Event{
 		Type:   lease.EventDeadlock,

@@ -22,23 +22,28 @@ const (
 // A lockIndex classifies the locks of a live machine, so that listing and dropping them does not
 // require a scan.
 type lockIndex struct {
-	inUse     *btree.BTreeG[string]
+	listed    *btree.BTreeG[string] // those that are in use or have a size
 	contended *btree.BTreeG[string]
+	sized     *btree.BTreeG[string]
 	droppable *list.List // of *lockRecord, least recently used first
+
+	held   int // the number of locks that have a holder or a minimum hold
+	paused int // the number of locks whose size is 0
 }
 
 // lockIndexState records where a lock is in the lockIndex.
 type lockIndexState struct {
-	listedInUse     bool
-	listedContended bool
-	droppable       *list.Element // nil if the lock is in use or stores a value
-	lastUsed        lease.Instant
+	isListed, isContended, isSized, isHeld, isPaused bool
+
+	droppable *list.Element // nil if the lock is listed or stores a value
+	lastUsed  lease.Instant
 }
 
 func newLockIndex() lockIndex {
 	return lockIndex{
-		inUse:     btree.NewOrderedG[string](btreeDegree),
+		listed:    btree.NewOrderedG[string](btreeDegree),
 		contended: btree.NewOrderedG[string](btreeDegree),
+		sized:     btree.NewOrderedG[string](btreeDegree),
 		droppable: list.New(),
 	}
 }
@@ -71,25 +76,39 @@ func newSessionIndex() sessionIndex {
 // update reclassifies a lock that was used at the given instant.
 func (x *lockIndex) update(l *lockRecord, usedAt lease.Instant) {
 	l.lastUsed = usedAt
-	setListed(x.inUse, l.name, &l.listedInUse, l.InUse())
-	setListed(x.contended, l.name, &l.listedContended, l.Waiters > 0)
+	setMember(x.listed, l.name, &l.isListed, l.InUse() || l.Size != nil)
+	setMember(x.contended, l.name, &l.isContended, l.Waiters > 0)
+	setMember(x.sized, l.name, &l.isSized, l.Size != nil)
+	setCounted(&x.held, &l.isHeld, l.Holders > 0 || l.MinHold)
+	setCounted(&x.paused, &l.isPaused, l.Size.Paused())
 
 	if l.droppable != nil {
 		x.droppable.Remove(l.droppable)
 		l.droppable = nil
 	}
-	if !l.InUse() && l.Values == 0 {
+	if !l.isListed && l.Values == 0 {
 		l.droppable = x.droppable.PushBack(l)
 	}
 }
 
-func setListed(tree *btree.BTreeG[string], name string, listed *bool, want bool) {
-	if want && !*listed {
+// setMember adds name to tree or removes it, unless isMember shows that nothing would change.
+func setMember(tree *btree.BTreeG[string], name string, isMember *bool, want bool) {
+	if want && !*isMember {
 		tree.ReplaceOrInsert(name)
-	} else if !want && *listed {
+	} else if !want && *isMember {
 		tree.Delete(name)
 	}
-	*listed = want
+	*isMember = want
+}
+
+// setCounted is like setMember for a set of which only the size is kept.
+func setCounted(count *int, isCounted *bool, want bool) {
+	if want && !*isCounted {
+		*count++
+	} else if !want && *isCounted {
+		*count--
+	}
+	*isCounted = want
 }
 
 // HasSurplusLocks reports whether a live machine has enough idle records to drop some (E4).

@@ -140,6 +140,8 @@ func (m *Machine) applyRequest(req *pb.Request, newSessionID string) *pb.Respons
 		return m.revoke(op.Revoke)
 	case *pb.Request_RevokeSession:
 		return m.revokeSession(op.RevokeSession)
+	case *pb.Request_Resize:
+		return m.resize(op.Resize)
 	default:
 		return nil // a query
 	}
@@ -213,7 +215,7 @@ func (m *Machine) rejectWrite(l *lockRecord, key string, token lease.Token, comm
 		"stale token %d: the store has accepted token %d for lock %q", token, l.Accepted, l.name)
 }
 
-// dropLocks deletes the records of the named locks if they are idle and store nothing (E4).
+// dropLocks deletes the records of the named locks if they are idle and have no value or size (E4).
 func (m *Machine) dropLocks(names []string) {
 	for _, name := range names {
 		l := m.locks.get(name)

@@ -59,7 +59,7 @@ type lockRecord struct {
 
 // idleState returns the state of a lock that has no actor.
 func (l *lockRecord) idleState() lockactor.State {
-	return lockactor.State{Name: l.name, LastToken: l.LastToken, Store: l.store}
+	return lockactor.State{Name: l.name, LastToken: l.LastToken, Store: l.store, Limit: l.Limit, Size: l.Size}
 }
 
 // A clientRecord is what the machine knows about a client.
@@ -83,7 +83,8 @@ type Observer struct {
 	// Dropped is called when a live machine drops the record of an idle lock (E4).
 	Dropped func(lock string)
 	// Refused is called when a live machine answers a new acquire with LOCKED, which changes no lock
-	// and so has no event. oldest is the lock's oldest lease, or nil during a minimum hold.
+	// and so has no event. oldest is the lock's oldest lease, or nil during a minimum hold or a
+	// pause.
 	Refused func(oldest *lease.Entry)
 	// Begin and End enclose each plain operation, including the expiries that it triggers. The runs
 	// of a repeat are nested inside the repeat.
@@ -131,6 +132,7 @@ type Stats struct {
 	SessionsOpened  uint64      // since the log began
 	TokenFloor      lease.Token // E4
 	ConfiguredFloor lease.Token // the highest floor from a setting or a restore (E4)
+	PausedPools     int         // locks whose stored size is 0 (N16)
 	ClusterVersion  uint32      // the version of the rules in force
 }
 
@@ -150,6 +152,7 @@ func (m *Machine) Stats() Stats {
 		s.Revision = m.live.revision
 		s.SessionsOpened = uint64(m.lastAge)
 		s.ConfiguredFloor = m.live.configuredFloor
+		s.PausedPools = m.live.locks.paused
 		s.ClusterVersion = m.live.version
 	}
 	return s
@@ -230,10 +233,11 @@ func (m *Machine) emit(e *lease.Event) {
 }
 
 // concernsClient reports whether an event of type t must be delivered to a client actor. A write
-// has no client, and a minimum hold may outlive its session.
+// or a resize has no client, and a minimum hold may outlive its session.
 func concernsClient(t lease.EventType) bool {
 	switch t {
-	case lease.EventWriteRejected, lease.EventMinHoldStarted, lease.EventMinHoldEnded:
+	case lease.EventWriteRejected, lease.EventSizeSet, lease.EventSizeRemoved,
+		lease.EventMinHoldStarted, lease.EventMinHoldEnded:
 		return false
 	}
 	return true

@@ -105,7 +105,7 @@ func (m *Machine) unloadLock(l *lockRecord) {
 	if l.Values > 0 {
 		l.store = ask[*lockactor.State](l, l.actor, &lockactor.Unload{}).Store
 	} else {
-		// The summary already has both tokens, so the actor has nothing else to hand back.
+		// The summary already has both tokens and the size, so the actor has nothing else to hand back.
 		l.store = cell.New(l.Accepted, nil)
 	}
 	m.idleLockActors.put(l.actor)
@@ -126,11 +126,20 @@ func (m *Machine) startLease(c *clientRecord, claim lease.Claim) {
 	m.changeEntry(claim.Lock, &lockactor.Start{Now: m.now, Client: c.info, TTL: claim.TTL, MinHold: claim.MinHold})
 }
 
+// resizeLock stores or removes the size of a lock, and returns the event for that.
+func (m *Machine) resizeLock(l *lockRecord, slots *uint32) *lease.Event {
+	response := m.commandLock(l, &lockactor.Resize{Now: m.now, Slots: slots, User: m.live.user})
+	return new(response.Events[0])
+}
+
 // isFree reports whether a request with the given arrival number could be granted a claim now.
 func (m *Machine) isFree(claim *lease.Claim, number uint64) bool {
 	l := m.locks.get(claim.Lock)
-	if l == nil || l.actor == nil {
+	if l == nil {
 		return true
+	}
+	if l.actor == nil {
+		return !l.Size.Pauses(&claim.Options) // nothing else can block an idle lock
 	}
 	m.outbox.isFree = lockactor.IsFree{Options: claim.Options, Number: number}
 	return ask[bool](l, l.actor, &m.outbox.isFree)
@@ -314,7 +323,7 @@ func (m *Machine) commandGraph(command any) *deadlock.Response {
 }
 
 func (m *Machine) sendToGraph(l *lockRecord, events []lease.Event) {
-	m.outbox.update = deadlock.Update{Lock: l.index, Events: events}
+	m.outbox.update = deadlock.Update{Lock: l.index, Size: l.Size, Events: events}
 	m.commandGraph(&m.outbox.update)
 }
 
@@ -323,9 +332,12 @@ func (m *Machine) removeFromGraph(l *lockRecord) {
 	m.commandGraph(&m.outbox.remove)
 }
 
-// findVictims returns the clients to abort because c has joined a queue, in abort order.
-func (m *Machine) findVictims(c *clientRecord) []*lease.ClientInfo {
-	m.outbox.findVictims = deadlock.FindVictims{Requester: c.info, Rule: m.deadlockRule()}
+// findVictims returns the clients to abort because of t, in abort order. A requester must be queued.
+func (m *Machine) findVictims(t trigger) []*lease.ClientInfo {
+	if t.resize != nil {
+		return m.commandGraph(&deadlock.FindResizeVictims{Lock: m.locks.get(t.resize.Lock).index}).Victims
+	}
+	m.outbox.findVictims = deadlock.FindVictims{Requester: t.requester.info, Rule: m.deadlockRule()}
 	return m.commandGraph(&m.outbox.findVictims).Victims
 }
 

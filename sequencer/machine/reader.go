@@ -3,6 +3,8 @@ package machine
 import (
 	"iter"
 
+	"github.com/google/btree"
+
 	"github.com/leasekeeper/lkactor/clientactor"
 	"github.com/leasekeeper/lkactor/deadlock"
 	"github.com/leasekeeper/lkactor/lockactor"
@@ -22,7 +24,8 @@ type Totals struct {
 	Now            lease.Instant
 	Revision       uint64 // of the newest event (A4)
 	Sessions       int
-	LocksInUse     int
+	HeldLocks      int // those that have a holder or a minimum hold
+	PausedPools    int
 	ContendedLocks int
 	Waiters        int
 }
@@ -33,7 +36,8 @@ func (r Reader) Totals() Totals {
 		Now:            r.m.now,
 		Revision:       r.m.live.revision,
 		Sessions:       r.m.clients.len(),
-		LocksInUse:     r.m.live.locks.inUse.Len(),
+		HeldLocks:      r.m.live.locks.held,
+		PausedPools:    r.m.live.locks.paused,
 		ContendedLocks: r.m.live.locks.contended.Len(),
 		Waiters:        r.m.waiters,
 	}
@@ -65,14 +69,20 @@ func (r Reader) Circular(locks []string) (circular deadlock.Circular, edges int)
 // and has values.
 func (r Reader) Value(lock, key string) string { return r.m.storedValue(lock, key) }
 
-// Locks iterates in order over the names of the locks in use, beginning at start. If contended is
-// set, it yields only those with waiters.
-func (r Reader) Locks(start string, contended bool) iter.Seq[string] {
-	names := r.m.live.locks.inUse
-	if contended {
-		names = r.m.live.locks.contended
-	}
-	return func(yield func(string) bool) { names.AscendGreaterOrEqual(start, yield) }
+// Locks iterates in order over the names of the locks that are in use or have a size, beginning at
+// start.
+func (r Reader) Locks(start string) iter.Seq[string] { return ascend(r.m.live.locks.listed, start) }
+
+// ContendedLocks is like [Reader.Locks] for the locks that have waiters.
+func (r Reader) ContendedLocks(start string) iter.Seq[string] {
+	return ascend(r.m.live.locks.contended, start)
+}
+
+// SizedLocks is like [Reader.Locks] for the locks that have a size.
+func (r Reader) SizedLocks(start string) iter.Seq[string] { return ascend(r.m.live.locks.sized, start) }
+
+func ascend[T any](tree *btree.BTreeG[T], start T) iter.Seq[T] {
+	return func(yield func(T) bool) { tree.AscendGreaterOrEqual(start, yield) }
 }
 
 // A SessionInfo is what the machine knows about a session without asking its actor.
@@ -112,7 +122,7 @@ func (r Reader) Sessions(start *lease.ClientInfo, byUser bool) iter.Seq[*lease.C
 	if byUser {
 		sessions = r.m.live.sessions.byUser
 	}
-	return func(yield func(*lease.ClientInfo) bool) { sessions.AscendGreaterOrEqual(start, yield) }
+	return ascend(sessions, start)
 }
 
 // OldestWaits returns the locks of the n longest waits, longest first, and the time at which the

@@ -57,6 +57,7 @@ func (m *Machine) AcquireStatus(req *pb.AcquireRequest, at lease.Instant) *pb.Re
 		resp.MinHold = v.MinHold(d.MinHold)
 		resp.HolderCount = uint32(l.Holders)
 		resp.WaiterCount = uint32(l.Waiters)
+		resp.Size = wire.Size(l.Size)
 	}
 	return &pb.Response{Result: &pb.Response_Acquire{Acquire: resp}}
 }

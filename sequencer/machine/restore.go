@@ -195,6 +195,13 @@ func (r *restorer) restoreLock(s *pb.LockState) error {
 		Name:      s.Name,
 		LastToken: lease.Token(s.LastToken),
 		Store:     cell.New(lease.Token(s.AcceptedToken), s.Values),
+		Limit:     s.Limit,
+	}
+	if size := s.Size; size != nil {
+		state.Size = &lease.Size{Slots: size.Slots, User: size.User, Since: lease.Instant(size.Since)}
+		if state.Size.Since < 0 || state.Size.Since > r.now {
+			return errors.New("the time of its size is out of range")
+		}
 	}
 	for _, entry := range s.Entries {
 		e, err := r.restoreEntry(s.Name, entry)

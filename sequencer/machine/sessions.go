@@ -172,7 +172,7 @@ func (m *Machine) reportRefusal(l *lockRecord) {
 		return
 	}
 	var oldest *lease.Entry
-	if l.Holders > 0 {
+	if l.Holders > 0 && !l.Size.Paused() { // a pause must not make a holder look hung
 		oldest = &m.describeLock(l, lockactor.Describe{MaxHolders: 1}).Holders[0]
 	}
 	m.observer.Refused(oldest)

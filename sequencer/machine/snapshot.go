@@ -184,6 +184,10 @@ func (s *snapshot) copyLock(index int) {
 		Values:        lock.Store.Values(),
 		LastUsed:      int64(l.lastUsed),
 		StoredBy:      l.storedBy,
+		Limit:         lock.Limit,
+	}
+	if size := lock.Size; size != nil {
+		state.Size = &pb.LockState_Size{Slots: size.Slots, User: size.User, Since: int64(size.Since)}
 	}
 	for _, e := range lock.Entries {
 		entry := &pb.LockState_Entry{

@@ -68,6 +68,7 @@ func (m *Machine) Session(id string) (SessionSummary, bool) {
 type LockSummary struct {
 	InUse       bool
 	Holders     int
+	Waiters     int
 	StoredBy    string // the user whose quota all the values count against
 	StoredBytes int
 }
@@ -78,7 +79,13 @@ func (m *Machine) Lock(name string) LockSummary {
 	if l == nil {
 		return LockSummary{}
 	}
-	return LockSummary{InUse: l.InUse(), Holders: l.Holders, StoredBy: l.storedBy, StoredBytes: l.storedBytes}
+	return LockSummary{
+		InUse:       l.InUse(),
+		Holders:     l.Holders,
+		Waiters:     l.Waiters,
+		StoredBy:    l.storedBy,
+		StoredBytes: l.storedBytes,
+	}
 }
 
 // StoreGrowth returns the number of bytes by which a write would increase the StoredBytes of its

@@ -227,6 +227,148 @@ func (x *RevokeSessionResponse) GetLeases() []*Lease {
 	return nil
 }
 
+type ResizeRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Lock  string                 `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`
+	// The number of slots. 0 pauses the pool. If it is unset, the stored size is removed.
+	Size *uint32 `protobuf:"varint,2,opt,name=size,proto3,oneof" json:"size,omitempty"`
+	// Fail with REASON_NOT_A_POOL if the lock has neither a size nor a limit (see Lock.limit), so that
+	// a misspelled name does not go unnoticed.
+	RequirePool   bool `protobuf:"varint,3,opt,name=require_pool,json=requirePool,proto3" json:"require_pool,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResizeRequest) Reset() {
+	*x = ResizeRequest{}
+	mi := &file_lkactor_v1_admin_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResizeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResizeRequest) ProtoMessage() {}
+
+func (x *ResizeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_admin_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResizeRequest.ProtoReflect.Descriptor instead.
+func (*ResizeRequest) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ResizeRequest) GetLock() string {
+	if x != nil {
+		return x.Lock
+	}
+	return ""
+}
+
+func (x *ResizeRequest) GetSize() uint32 {
+	if x != nil && x.Size != nil {
+		return *x.Size
+	}
+	return 0
+}
+
+func (x *ResizeRequest) GetRequirePool() bool {
+	if x != nil {
+		return x.RequirePool
+	}
+	return false
+}
+
+type ResizeResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Unset if the lock had no size.
+	PreviousSize *uint32 `protobuf:"varint,1,opt,name=previous_size,json=previousSize,proto3,oneof" json:"previous_size,omitempty"`
+	// As in Lock, after the change.
+	Limit       uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
+	HolderCount uint32 `protobuf:"varint,3,opt,name=holder_count,json=holderCount,proto3" json:"holder_count,omitempty"`
+	WaiterCount uint32 `protobuf:"varint,4,opt,name=waiter_count,json=waiterCount,proto3" json:"waiter_count,omitempty"`
+	// The number of sessions that were aborted, because the change left them in a deadlock.
+	VictimCount   uint32 `protobuf:"varint,5,opt,name=victim_count,json=victimCount,proto3" json:"victim_count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResizeResponse) Reset() {
+	*x = ResizeResponse{}
+	mi := &file_lkactor_v1_admin_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResizeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResizeResponse) ProtoMessage() {}
+
+func (x *ResizeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_admin_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResizeResponse.ProtoReflect.Descriptor instead.
+func (*ResizeResponse) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *ResizeResponse) GetPreviousSize() uint32 {
+	if x != nil && x.PreviousSize != nil {
+		return *x.PreviousSize
+	}
+	return 0
+}
+
+func (x *ResizeResponse) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *ResizeResponse) GetHolderCount() uint32 {
+	if x != nil {
+		return x.HolderCount
+	}
+	return 0
+}
+
+func (x *ResizeResponse) GetWaiterCount() uint32 {
+	if x != nil {
+		return x.WaiterCount
+	}
+	return 0
+}
+
+func (x *ResizeResponse) GetVictimCount() uint32 {
+	if x != nil {
+		return x.VictimCount
+	}
+	return 0
+}
+
 type BackupRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -235,7 +377,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[4]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -247,7 +389,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[4]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -260,7 +402,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{4}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{6}
 }
 
 type BackupResponse struct {
@@ -273,7 +415,7 @@ type BackupResponse struct {
 
 func (x *BackupResponse) Reset() {
 	*x = BackupResponse{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[5]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -285,7 +427,7 @@ func (x *BackupResponse) String() string {
 func (*BackupResponse) ProtoMessage() {}
 
 func (x *BackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[5]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -298,7 +440,7 @@ func (x *BackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupResponse.ProtoReflect.Descriptor instead.
 func (*BackupResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{5}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *BackupResponse) GetData() []byte {
@@ -330,7 +472,7 @@ type ReadHistoryRequest struct {
 
 func (x *ReadHistoryRequest) Reset() {
 	*x = ReadHistoryRequest{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[6]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -342,7 +484,7 @@ func (x *ReadHistoryRequest) String() string {
 func (*ReadHistoryRequest) ProtoMessage() {}
 
 func (x *ReadHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[6]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -355,7 +497,7 @@ func (x *ReadHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadHistoryRequest.ProtoReflect.Descriptor instead.
 func (*ReadHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{6}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ReadHistoryRequest) GetFrom() *timestamppb.Timestamp {
@@ -419,7 +561,7 @@ type ReadHistoryResponse struct {
 
 func (x *ReadHistoryResponse) Reset() {
 	*x = ReadHistoryResponse{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[7]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -431,7 +573,7 @@ func (x *ReadHistoryResponse) String() string {
 func (*ReadHistoryResponse) ProtoMessage() {}
 
 func (x *ReadHistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[7]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -444,7 +586,7 @@ func (x *ReadHistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadHistoryResponse.ProtoReflect.Descriptor instead.
 func (*ReadHistoryResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{7}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ReadHistoryResponse) GetEvents() []*Event {
@@ -510,7 +652,7 @@ type ClusterStatus struct {
 
 func (x *ClusterStatus) Reset() {
 	*x = ClusterStatus{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[8]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -522,7 +664,7 @@ func (x *ClusterStatus) String() string {
 func (*ClusterStatus) ProtoMessage() {}
 
 func (x *ClusterStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[8]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -535,7 +677,7 @@ func (x *ClusterStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatus.ProtoReflect.Descriptor instead.
 func (*ClusterStatus) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{8}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ClusterStatus) GetLeader() string {
@@ -606,7 +748,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[9]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -618,7 +760,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[9]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -631,7 +773,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{9}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Member) GetName() string {
@@ -698,7 +840,7 @@ type GetClusterStatusRequest struct {
 
 func (x *GetClusterStatusRequest) Reset() {
 	*x = GetClusterStatusRequest{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[10]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -710,7 +852,7 @@ func (x *GetClusterStatusRequest) String() string {
 func (*GetClusterStatusRequest) ProtoMessage() {}
 
 func (x *GetClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[10]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -723,7 +865,7 @@ func (x *GetClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{12}
 }
 
 type GetClusterStatusResponse struct {
@@ -735,7 +877,7 @@ type GetClusterStatusResponse struct {
 
 func (x *GetClusterStatusResponse) Reset() {
 	*x = GetClusterStatusResponse{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[11]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -747,7 +889,7 @@ func (x *GetClusterStatusResponse) String() string {
 func (*GetClusterStatusResponse) ProtoMessage() {}
 
 func (x *GetClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[11]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -760,7 +902,7 @@ func (x *GetClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GetClusterStatusResponse) GetCluster() *ClusterStatus {
@@ -781,7 +923,7 @@ type AddMemberRequest struct {
 
 func (x *AddMemberRequest) Reset() {
 	*x = AddMemberRequest{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[12]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -793,7 +935,7 @@ func (x *AddMemberRequest) String() string {
 func (*AddMemberRequest) ProtoMessage() {}
 
 func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[12]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -806,7 +948,7 @@ func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberRequest.ProtoReflect.Descriptor instead.
 func (*AddMemberRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AddMemberRequest) GetName() string {
@@ -832,7 +974,7 @@ type AddMemberResponse struct {
 
 func (x *AddMemberResponse) Reset() {
 	*x = AddMemberResponse{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[13]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -844,7 +986,7 @@ func (x *AddMemberResponse) String() string {
 func (*AddMemberResponse) ProtoMessage() {}
 
 func (x *AddMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[13]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -857,7 +999,7 @@ func (x *AddMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberResponse.ProtoReflect.Descriptor instead.
 func (*AddMemberResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *AddMemberResponse) GetCluster() *ClusterStatus {
@@ -876,7 +1018,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[14]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -888,7 +1030,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[14]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -901,7 +1043,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RemoveMemberRequest) GetName() string {
@@ -920,7 +1062,7 @@ type RemoveMemberResponse struct {
 
 func (x *RemoveMemberResponse) Reset() {
 	*x = RemoveMemberResponse{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[15]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -932,7 +1074,7 @@ func (x *RemoveMemberResponse) String() string {
 func (*RemoveMemberResponse) ProtoMessage() {}
 
 func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[15]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -945,7 +1087,7 @@ func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RemoveMemberResponse) GetCluster() *ClusterStatus {
@@ -966,7 +1108,7 @@ type ReplaceMemberRequest struct {
 
 func (x *ReplaceMemberRequest) Reset() {
 	*x = ReplaceMemberRequest{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[16]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -978,7 +1120,7 @@ func (x *ReplaceMemberRequest) String() string {
 func (*ReplaceMemberRequest) ProtoMessage() {}
 
 func (x *ReplaceMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[16]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -991,7 +1133,7 @@ func (x *ReplaceMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceMemberRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceMemberRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ReplaceMemberRequest) GetName() string {
@@ -1017,7 +1159,7 @@ type ReplaceMemberResponse struct {
 
 func (x *ReplaceMemberResponse) Reset() {
 	*x = ReplaceMemberResponse{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[17]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1029,7 +1171,7 @@ func (x *ReplaceMemberResponse) String() string {
 func (*ReplaceMemberResponse) ProtoMessage() {}
 
 func (x *ReplaceMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[17]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1042,7 +1184,7 @@ func (x *ReplaceMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceMemberResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceMemberResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ReplaceMemberResponse) GetCluster() *ClusterStatus {
@@ -1062,7 +1204,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[18]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1074,7 +1216,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[18]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1087,7 +1229,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *TransferLeaderRequest) GetName() string {
@@ -1106,7 +1248,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[19]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1118,7 +1260,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[19]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1131,7 +1273,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TransferLeaderResponse) GetCluster() *ClusterStatus {
@@ -1158,7 +1300,19 @@ const file_lkactor_v1_admin_proto_rawDesc = "" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\"B\n" +
 	"\x15RevokeSessionResponse\x12)\n" +
-	"\x06leases\x18\x01 \x03(\v2\x11.lkactor.v1.LeaseR\x06leases\"\x0f\n" +
+	"\x06leases\x18\x01 \x03(\v2\x11.lkactor.v1.LeaseR\x06leases\"h\n" +
+	"\rResizeRequest\x12\x12\n" +
+	"\x04lock\x18\x01 \x01(\tR\x04lock\x12\x17\n" +
+	"\x04size\x18\x02 \x01(\rH\x00R\x04size\x88\x01\x01\x12!\n" +
+	"\frequire_pool\x18\x03 \x01(\bR\vrequirePoolB\a\n" +
+	"\x05_size\"\xcb\x01\n" +
+	"\x0eResizeResponse\x12(\n" +
+	"\rprevious_size\x18\x01 \x01(\rH\x00R\fpreviousSize\x88\x01\x01\x12\x14\n" +
+	"\x05limit\x18\x02 \x01(\rR\x05limit\x12!\n" +
+	"\fholder_count\x18\x03 \x01(\rR\vholderCount\x12!\n" +
+	"\fwaiter_count\x18\x04 \x01(\rR\vwaiterCount\x12!\n" +
+	"\fvictim_count\x18\x05 \x01(\rR\vvictimCountB\x10\n" +
+	"\x0e_previous_size\"\x0f\n" +
 	"\rBackupRequest\"$\n" +
 	"\x0eBackupResponse\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\"\xfa\x01\n" +
@@ -1216,10 +1370,11 @@ const file_lkactor_v1_admin_proto_rawDesc = "" +
 	"\x15TransferLeaderRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"M\n" +
 	"\x16TransferLeaderResponse\x123\n" +
-	"\acluster\x18\x01 \x01(\v2\x19.lkactor.v1.ClusterStatusR\acluster2\xe5\x05\n" +
+	"\acluster\x18\x01 \x01(\v2\x19.lkactor.v1.ClusterStatusR\acluster2\xa6\x06\n" +
 	"\fAdminService\x12?\n" +
 	"\x06Revoke\x12\x19.lkactor.v1.RevokeRequest\x1a\x1a.lkactor.v1.RevokeResponse\x12T\n" +
-	"\rRevokeSession\x12 .lkactor.v1.RevokeSessionRequest\x1a!.lkactor.v1.RevokeSessionResponse\x12A\n" +
+	"\rRevokeSession\x12 .lkactor.v1.RevokeSessionRequest\x1a!.lkactor.v1.RevokeSessionResponse\x12?\n" +
+	"\x06Resize\x12\x19.lkactor.v1.ResizeRequest\x1a\x1a.lkactor.v1.ResizeResponse\x12A\n" +
 	"\x06Backup\x12\x19.lkactor.v1.BackupRequest\x1a\x1a.lkactor.v1.BackupResponse0\x01\x12P\n" +
 	"\vReadHistory\x12\x1e.lkactor.v1.ReadHistoryRequest\x1a\x1f.lkactor.v1.ReadHistoryResponse0\x01\x12]\n" +
 	"\x10GetClusterStatus\x12#.lkactor.v1.GetClusterStatusRequest\x1a$.lkactor.v1.GetClusterStatusResponse\x12H\n" +
@@ -1240,71 +1395,75 @@ func file_lkactor_v1_admin_proto_rawDescGZIP() []byte {
 	return file_lkactor_v1_admin_proto_rawDescData
 }
 
-var file_lkactor_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_lkactor_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_lkactor_v1_admin_proto_goTypes = []any{
 	(*RevokeRequest)(nil),            // 0: lkactor.v1.RevokeRequest
 	(*RevokeResponse)(nil),           // 1: lkactor.v1.RevokeResponse
 	(*RevokeSessionRequest)(nil),     // 2: lkactor.v1.RevokeSessionRequest
 	(*RevokeSessionResponse)(nil),    // 3: lkactor.v1.RevokeSessionResponse
-	(*BackupRequest)(nil),            // 4: lkactor.v1.BackupRequest
-	(*BackupResponse)(nil),           // 5: lkactor.v1.BackupResponse
-	(*ReadHistoryRequest)(nil),       // 6: lkactor.v1.ReadHistoryRequest
-	(*ReadHistoryResponse)(nil),      // 7: lkactor.v1.ReadHistoryResponse
-	(*ClusterStatus)(nil),            // 8: lkactor.v1.ClusterStatus
-	(*Member)(nil),                   // 9: lkactor.v1.Member
-	(*GetClusterStatusRequest)(nil),  // 10: lkactor.v1.GetClusterStatusRequest
-	(*GetClusterStatusResponse)(nil), // 11: lkactor.v1.GetClusterStatusResponse
-	(*AddMemberRequest)(nil),         // 12: lkactor.v1.AddMemberRequest
-	(*AddMemberResponse)(nil),        // 13: lkactor.v1.AddMemberResponse
-	(*RemoveMemberRequest)(nil),      // 14: lkactor.v1.RemoveMemberRequest
-	(*RemoveMemberResponse)(nil),     // 15: lkactor.v1.RemoveMemberResponse
-	(*ReplaceMemberRequest)(nil),     // 16: lkactor.v1.ReplaceMemberRequest
-	(*ReplaceMemberResponse)(nil),    // 17: lkactor.v1.ReplaceMemberResponse
-	(*TransferLeaderRequest)(nil),    // 18: lkactor.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),   // 19: lkactor.v1.TransferLeaderResponse
-	(*Lease)(nil),                    // 20: lkactor.v1.Lease
-	(*timestamppb.Timestamp)(nil),    // 21: google.protobuf.Timestamp
-	(*Event)(nil),                    // 22: lkactor.v1.Event
-	(*durationpb.Duration)(nil),      // 23: google.protobuf.Duration
+	(*ResizeRequest)(nil),            // 4: lkactor.v1.ResizeRequest
+	(*ResizeResponse)(nil),           // 5: lkactor.v1.ResizeResponse
+	(*BackupRequest)(nil),            // 6: lkactor.v1.BackupRequest
+	(*BackupResponse)(nil),           // 7: lkactor.v1.BackupResponse
+	(*ReadHistoryRequest)(nil),       // 8: lkactor.v1.ReadHistoryRequest
+	(*ReadHistoryResponse)(nil),      // 9: lkactor.v1.ReadHistoryResponse
+	(*ClusterStatus)(nil),            // 10: lkactor.v1.ClusterStatus
+	(*Member)(nil),                   // 11: lkactor.v1.Member
+	(*GetClusterStatusRequest)(nil),  // 12: lkactor.v1.GetClusterStatusRequest
+	(*GetClusterStatusResponse)(nil), // 13: lkactor.v1.GetClusterStatusResponse
+	(*AddMemberRequest)(nil),         // 14: lkactor.v1.AddMemberRequest
+	(*AddMemberResponse)(nil),        // 15: lkactor.v1.AddMemberResponse
+	(*RemoveMemberRequest)(nil),      // 16: lkactor.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil),     // 17: lkactor.v1.RemoveMemberResponse
+	(*ReplaceMemberRequest)(nil),     // 18: lkactor.v1.ReplaceMemberRequest
+	(*ReplaceMemberResponse)(nil),    // 19: lkactor.v1.ReplaceMemberResponse
+	(*TransferLeaderRequest)(nil),    // 20: lkactor.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),   // 21: lkactor.v1.TransferLeaderResponse
+	(*Lease)(nil),                    // 22: lkactor.v1.Lease
+	(*timestamppb.Timestamp)(nil),    // 23: google.protobuf.Timestamp
+	(*Event)(nil),                    // 24: lkactor.v1.Event
+	(*durationpb.Duration)(nil),      // 25: google.protobuf.Duration
 }
 var file_lkactor_v1_admin_proto_depIdxs = []int32{
-	20, // 0: lkactor.v1.RevokeResponse.lease:type_name -> lkactor.v1.Lease
-	20, // 1: lkactor.v1.RevokeSessionResponse.leases:type_name -> lkactor.v1.Lease
-	21, // 2: lkactor.v1.ReadHistoryRequest.from:type_name -> google.protobuf.Timestamp
-	21, // 3: lkactor.v1.ReadHistoryRequest.to:type_name -> google.protobuf.Timestamp
-	22, // 4: lkactor.v1.ReadHistoryResponse.events:type_name -> lkactor.v1.Event
-	21, // 5: lkactor.v1.ReadHistoryResponse.first:type_name -> google.protobuf.Timestamp
-	21, // 6: lkactor.v1.ReadHistoryResponse.last:type_name -> google.protobuf.Timestamp
-	21, // 7: lkactor.v1.ReadHistoryResponse.position:type_name -> google.protobuf.Timestamp
-	21, // 8: lkactor.v1.ClusterStatus.leader_since:type_name -> google.protobuf.Timestamp
-	9,  // 9: lkactor.v1.ClusterStatus.members:type_name -> lkactor.v1.Member
-	9,  // 10: lkactor.v1.ClusterStatus.not_added:type_name -> lkactor.v1.Member
-	23, // 11: lkactor.v1.Member.clock_skew:type_name -> google.protobuf.Duration
-	8,  // 12: lkactor.v1.GetClusterStatusResponse.cluster:type_name -> lkactor.v1.ClusterStatus
-	8,  // 13: lkactor.v1.AddMemberResponse.cluster:type_name -> lkactor.v1.ClusterStatus
-	8,  // 14: lkactor.v1.RemoveMemberResponse.cluster:type_name -> lkactor.v1.ClusterStatus
-	8,  // 15: lkactor.v1.ReplaceMemberResponse.cluster:type_name -> lkactor.v1.ClusterStatus
-	8,  // 16: lkactor.v1.TransferLeaderResponse.cluster:type_name -> lkactor.v1.ClusterStatus
+	22, // 0: lkactor.v1.RevokeResponse.lease:type_name -> lkactor.v1.Lease
+	22, // 1: lkactor.v1.RevokeSessionResponse.leases:type_name -> lkactor.v1.Lease
+	23, // 2: lkactor.v1.ReadHistoryRequest.from:type_name -> google.protobuf.Timestamp
+	23, // 3: lkactor.v1.ReadHistoryRequest.to:type_name -> google.protobuf.Timestamp
+	24, // 4: lkactor.v1.ReadHistoryResponse.events:type_name -> lkactor.v1.Event
+	23, // 5: lkactor.v1.ReadHistoryResponse.first:type_name -> google.protobuf.Timestamp
+	23, // 6: lkactor.v1.ReadHistoryResponse.last:type_name -> google.protobuf.Timestamp
+	23, // 7: lkactor.v1.ReadHistoryResponse.position:type_name -> google.protobuf.Timestamp
+	23, // 8: lkactor.v1.ClusterStatus.leader_since:type_name -> google.protobuf.Timestamp
+	11, // 9: lkactor.v1.ClusterStatus.members:type_name -> lkactor.v1.Member
+	11, // 10: lkactor.v1.ClusterStatus.not_added:type_name -> lkactor.v1.Member
+	25, // 11: lkactor.v1.Member.clock_skew:type_name -> google.protobuf.Duration
+	10, // 12: lkactor.v1.GetClusterStatusResponse.cluster:type_name -> lkactor.v1.ClusterStatus
+	10, // 13: lkactor.v1.AddMemberResponse.cluster:type_name -> lkactor.v1.ClusterStatus
+	10, // 14: lkactor.v1.RemoveMemberResponse.cluster:type_name -> lkactor.v1.ClusterStatus
+	10, // 15: lkactor.v1.ReplaceMemberResponse.cluster:type_name -> lkactor.v1.ClusterStatus
+	10, // 16: lkactor.v1.TransferLeaderResponse.cluster:type_name -> lkactor.v1.ClusterStatus
 	0,  // 17: lkactor.v1.AdminService.Revoke:input_type -> lkactor.v1.RevokeRequest
 	2,  // 18: lkactor.v1.AdminService.RevokeSession:input_type -> lkactor.v1.RevokeSessionRequest
-	4,  // 19: lkactor.v1.AdminService.Backup:input_type -> lkactor.v1.BackupRequest
-	6,  // 20: lkactor.v1.AdminService.ReadHistory:input_type -> lkactor.v1.ReadHistoryRequest
-	10, // 21: lkactor.v1.AdminService.GetClusterStatus:input_type -> lkactor.v1.GetClusterStatusRequest
-	12, // 22: lkactor.v1.AdminService.AddMember:input_type -> lkactor.v1.AddMemberRequest
-	14, // 23: lkactor.v1.AdminService.RemoveMember:input_type -> lkactor.v1.RemoveMemberRequest
-	16, // 24: lkactor.v1.AdminService.ReplaceMember:input_type -> lkactor.v1.ReplaceMemberRequest
-	18, // 25: lkactor.v1.AdminService.TransferLeader:input_type -> lkactor.v1.TransferLeaderRequest
-	1,  // 26: lkactor.v1.AdminService.Revoke:output_type -> lkactor.v1.RevokeResponse
-	3,  // 27: lkactor.v1.AdminService.RevokeSession:output_type -> lkactor.v1.RevokeSessionResponse
-	5,  // 28: lkactor.v1.AdminService.Backup:output_type -> lkactor.v1.BackupResponse
-	7,  // 29: lkactor.v1.AdminService.ReadHistory:output_type -> lkactor.v1.ReadHistoryResponse
-	11, // 30: lkactor.v1.AdminService.GetClusterStatus:output_type -> lkactor.v1.GetClusterStatusResponse
-	13, // 31: lkactor.v1.AdminService.AddMember:output_type -> lkactor.v1.AddMemberResponse
-	15, // 32: lkactor.v1.AdminService.RemoveMember:output_type -> lkactor.v1.RemoveMemberResponse
-	17, // 33: lkactor.v1.AdminService.ReplaceMember:output_type -> lkactor.v1.ReplaceMemberResponse
-	19, // 34: lkactor.v1.AdminService.TransferLeader:output_type -> lkactor.v1.TransferLeaderResponse
-	26, // [26:35] is the sub-list for method output_type
-	17, // [17:26] is the sub-list for method input_type
+	4,  // 19: lkactor.v1.AdminService.Resize:input_type -> lkactor.v1.ResizeRequest
+	6,  // 20: lkactor.v1.AdminService.Backup:input_type -> lkactor.v1.BackupRequest
+	8,  // 21: lkactor.v1.AdminService.ReadHistory:input_type -> lkactor.v1.ReadHistoryRequest
+	12, // 22: lkactor.v1.AdminService.GetClusterStatus:input_type -> lkactor.v1.GetClusterStatusRequest
+	14, // 23: lkactor.v1.AdminService.AddMember:input_type -> lkactor.v1.AddMemberRequest
+	16, // 24: lkactor.v1.AdminService.RemoveMember:input_type -> lkactor.v1.RemoveMemberRequest
+	18, // 25: lkactor.v1.AdminService.ReplaceMember:input_type -> lkactor.v1.ReplaceMemberRequest
+	20, // 26: lkactor.v1.AdminService.TransferLeader:input_type -> lkactor.v1.TransferLeaderRequest
+	1,  // 27: lkactor.v1.AdminService.Revoke:output_type -> lkactor.v1.RevokeResponse
+	3,  // 28: lkactor.v1.AdminService.RevokeSession:output_type -> lkactor.v1.RevokeSessionResponse
+	5,  // 29: lkactor.v1.AdminService.Resize:output_type -> lkactor.v1.ResizeResponse
+	7,  // 30: lkactor.v1.AdminService.Backup:output_type -> lkactor.v1.BackupResponse
+	9,  // 31: lkactor.v1.AdminService.ReadHistory:output_type -> lkactor.v1.ReadHistoryResponse
+	13, // 32: lkactor.v1.AdminService.GetClusterStatus:output_type -> lkactor.v1.GetClusterStatusResponse
+	15, // 33: lkactor.v1.AdminService.AddMember:output_type -> lkactor.v1.AddMemberResponse
+	17, // 34: lkactor.v1.AdminService.RemoveMember:output_type -> lkactor.v1.RemoveMemberResponse
+	19, // 35: lkactor.v1.AdminService.ReplaceMember:output_type -> lkactor.v1.ReplaceMemberResponse
+	21, // 36: lkactor.v1.AdminService.TransferLeader:output_type -> lkactor.v1.TransferLeaderResponse
+	27, // [27:37] is the sub-list for method output_type
+	17, // [17:27] is the sub-list for method input_type
 	17, // [17:17] is the sub-list for extension type_name
 	17, // [17:17] is the sub-list for extension extendee
 	0,  // [0:17] is the sub-list for field type_name
@@ -1316,13 +1475,15 @@ func file_lkactor_v1_admin_proto_init() {
 		return
 	}
 	file_lkactor_v1_types_proto_init()
+	file_lkactor_v1_admin_proto_msgTypes[4].OneofWrappers = []any{}
+	file_lkactor_v1_admin_proto_msgTypes[5].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lkactor_v1_admin_proto_rawDesc), len(file_lkactor_v1_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   20,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -427,7 +427,8 @@ type AcquireRequest struct {
 	// Keep the lock unavailable for this long after the grant, even if the lease ends sooner.
 	// Exclusive mode only, at most 24 h (N10).
 	MinHold *durationpb.Duration `protobuf:"bytes,8,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
-	// Wait until the lock has fewer than this many holders. Shared mode only (N11).
+	// Wait until the lock has fewer than this many holders. Shared mode only (N11). A size that an
+	// admin has stored for the lock replaces this number (N16).
 	Limit uint32 `protobuf:"varint,9,opt,name=limit,proto3" json:"limit,omitempty"`
 	// How long to park the call while the request is queued. An explicit 0 returns at once. The
 	// default and maximum are a third of the session's TTL or 20 s, whichever is less. A retry may
@@ -708,7 +709,9 @@ type AcquireResponse struct {
 	// For every other status: the lock that the status and the other fields are about. For a set, it
 	// changes with each move. It is empty if the request was canceled before it arrived, or has been
 	// followed by a higher seq.
-	Lock          string `protobuf:"bytes,12,opt,name=lock,proto3" json:"lock,omitempty"`
+	Lock string `protobuf:"bytes,12,opt,name=lock,proto3" json:"lock,omitempty"`
+	// For QUEUED and LOCKED: the lock's stored size, as in Lock.
+	Size          *uint32 `protobuf:"varint,13,opt,name=size,proto3,oneof" json:"size,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -825,6 +828,13 @@ func (x *AcquireResponse) GetLock() string {
 		return x.Lock
 	}
 	return ""
+}
+
+func (x *AcquireResponse) GetSize() uint32 {
+	if x != nil && x.Size != nil {
+		return *x.Size
+	}
+	return 0
 }
 
 type CancelAcquireRequest struct {
@@ -1829,7 +1839,9 @@ type ListLocksRequest struct {
 	Contains string `protobuf:"bytes,5,opt,name=contains,proto3" json:"contains,omitempty"`
 	// Return only locks for which a session with this metadata entry "host" is among the first 1,000
 	// holders or waiters, or has left the minimum hold.
-	Host          string `protobuf:"bytes,6,opt,name=host,proto3" json:"host,omitempty"`
+	Host string `protobuf:"bytes,6,opt,name=host,proto3" json:"host,omitempty"`
+	// Return only locks that have a stored size.
+	Sized         bool `protobuf:"varint,7,opt,name=sized,proto3" json:"sized,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1904,6 +1916,13 @@ func (x *ListLocksRequest) GetHost() string {
 		return x.Host
 	}
 	return ""
+}
+
+func (x *ListLocksRequest) GetSized() bool {
+	if x != nil {
+		return x.Sized
+	}
+	return false
 }
 
 type ListLocksResponse struct {
@@ -3076,6 +3095,7 @@ type Request struct {
 	//	*Request_ListProblems
 	//	*Request_GetStats
 	//	*Request_MarkDone
+	//	*Request_Resize
 	Op            isRequest_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3307,6 +3327,15 @@ func (x *Request) GetMarkDone() *MarkDoneRequest {
 	return nil
 }
 
+func (x *Request) GetResize() *ResizeRequest {
+	if x != nil {
+		if x, ok := x.Op.(*Request_Resize); ok {
+			return x.Resize
+		}
+	}
+	return nil
+}
+
 type isRequest_Op interface {
 	isRequest_Op()
 }
@@ -3395,6 +3424,10 @@ type Request_MarkDone struct {
 	MarkDone *MarkDoneRequest `protobuf:"bytes,22,opt,name=mark_done,json=markDone,proto3,oneof"`
 }
 
+type Request_Resize struct {
+	Resize *ResizeRequest `protobuf:"bytes,23,opt,name=resize,proto3,oneof"`
+}
+
 func (*Request_OpenSession) isRequest_Op() {}
 
 func (*Request_KeepAlive) isRequest_Op() {}
@@ -3437,6 +3470,8 @@ func (*Request_GetStats) isRequest_Op() {}
 
 func (*Request_MarkDone) isRequest_Op() {}
 
+func (*Request_Resize) isRequest_Op() {}
+
 // Response is the result of a Request: an error, or the field with the same name.
 type Response struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3464,6 +3499,7 @@ type Response struct {
 	//	*Response_ListProblems
 	//	*Response_GetStats
 	//	*Response_MarkDone
+	//	*Response_Resize
 	Result        isResponse_Result `protobuf_oneof:"result"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3704,6 +3740,15 @@ func (x *Response) GetMarkDone() *MarkDoneResponse {
 	return nil
 }
 
+func (x *Response) GetResize() *ResizeResponse {
+	if x != nil {
+		if x, ok := x.Result.(*Response_Resize); ok {
+			return x.Resize
+		}
+	}
+	return nil
+}
+
 type isResponse_Result interface {
 	isResponse_Result()
 }
@@ -3796,6 +3841,10 @@ type Response_MarkDone struct {
 	MarkDone *MarkDoneResponse `protobuf:"bytes,22,opt,name=mark_done,json=markDone,proto3,oneof"`
 }
 
+type Response_Resize struct {
+	Resize *ResizeResponse `protobuf:"bytes,23,opt,name=resize,proto3,oneof"`
+}
+
 func (*Response_Error) isResponse_Result() {}
 
 func (*Response_OpenSession) isResponse_Result() {}
@@ -3839,6 +3888,8 @@ func (*Response_ListProblems) isResponse_Result() {}
 func (*Response_GetStats) isResponse_Result() {}
 
 func (*Response_MarkDone) isResponse_Result() {}
+
+func (*Response_Resize) isResponse_Result() {}
 
 // Blocked is a session that waits for the requested one, directly or through other sessions.
 type GetSessionResponse_Blocked struct {
@@ -3966,7 +4017,9 @@ type GetStatsResponse_Totals struct {
 	ContendedLocks uint32 `protobuf:"varint,3,opt,name=contended_locks,json=contendedLocks,proto3" json:"contended_locks,omitempty"`
 	Waiters        uint32 `protobuf:"varint,4,opt,name=waiters,proto3" json:"waiters,omitempty"`
 	// The longest current wait. Like the waits of a Blocker, it is a Waiter.waited_for.
-	LongestWait   *durationpb.Duration `protobuf:"bytes,5,opt,name=longest_wait,json=longestWait,proto3" json:"longest_wait,omitempty"`
+	LongestWait *durationpb.Duration `protobuf:"bytes,5,opt,name=longest_wait,json=longestWait,proto3" json:"longest_wait,omitempty"`
+	// The locks whose stored size is 0.
+	PausedPools   uint32 `protobuf:"varint,6,opt,name=paused_pools,json=pausedPools,proto3" json:"paused_pools,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4036,6 +4089,13 @@ func (x *GetStatsResponse_Totals) GetLongestWait() *durationpb.Duration {
 	return nil
 }
 
+func (x *GetStatsResponse_Totals) GetPausedPools() uint32 {
+	if x != nil {
+		return x.PausedPools
+	}
+	return 0
+}
+
 // Sample describes the grants of one sample_period. An immediate grant has waited for 0 s.
 type GetStatsResponse_Sample struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4098,10 +4158,11 @@ func (x *GetStatsResponse_Sample) GetMaxWait() *durationpb.Duration {
 }
 
 // Blocker is a session that is among the first 10 holders of a lock with waiters, not counting
-// circular ones, or the minimum hold on such a lock.
+// circular ones, or the minimum hold on such a lock. If the first waiter of a paused pool wants a
+// slot, the pause is the lock's only blocker, and neither holder nor min_hold is set.
 type GetStatsResponse_Blocker struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The session, with its lease on lock. Unset for a minimum hold.
+	// The session, with its lease on lock. Unset for a minimum hold or a pause.
 	Holder *Holder `protobuf:"bytes,1,opt,name=holder,proto3" json:"holder,omitempty"`
 	// The total length of the queues for its leases.
 	DirectWaiters uint32 `protobuf:"varint,2,opt,name=direct_waiters,json=directWaiters,proto3" json:"direct_waiters,omitempty"`
@@ -4122,7 +4183,9 @@ type GetStatsResponse_Blocker struct {
 	// The number of holders of lock. A list has one entry for all of them.
 	HolderCount uint32 `protobuf:"varint,10,opt,name=holder_count,json=holderCount,proto3" json:"holder_count,omitempty"`
 	// The number of sessions that wait for lock, directly or through other sessions.
-	Blocked       uint32 `protobuf:"varint,11,opt,name=blocked,proto3" json:"blocked,omitempty"`
+	Blocked uint32 `protobuf:"varint,11,opt,name=blocked,proto3" json:"blocked,omitempty"`
+	// The stored size of lock, as in Lock.
+	Size          *uint32 `protobuf:"varint,12,opt,name=size,proto3,oneof" json:"size,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4230,6 +4293,13 @@ func (x *GetStatsResponse_Blocker) GetHolderCount() uint32 {
 func (x *GetStatsResponse_Blocker) GetBlocked() uint32 {
 	if x != nil {
 		return x.Blocked
+	}
+	return 0
+}
+
+func (x *GetStatsResponse_Blocker) GetSize() uint32 {
+	if x != nil && x.Size != nil {
+		return *x.Size
 	}
 	return 0
 }
@@ -4344,7 +4414,7 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\bmin_hold\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\aminHold\x12\x14\n" +
 	"\x05limit\x18\a \x01(\rR\x05limit\x12\x16\n" +
 	"\x06latest\x18\b \x01(\x03R\x06latest\x12\x12\n" +
-	"\x04once\x18\t \x01(\tR\x04once\"\xd9\x03\n" +
+	"\x04once\x18\t \x01(\tR\x04once\"\xfb\x03\n" +
 	"\x0fAcquireResponse\x121\n" +
 	"\x06status\x18\x01 \x01(\x0e2\x19.lkactor.v1.AcquireStatusR\x06status\x12'\n" +
 	"\x05lease\x18\x02 \x01(\v2\x11.lkactor.v1.LeaseR\x05lease\x12\x1a\n" +
@@ -4358,7 +4428,9 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\x0frecorded_latest\x18\n" +
 	" \x01(\x03R\x0erecordedLatest\x12)\n" +
 	"\x06leases\x18\v \x03(\v2\x11.lkactor.v1.LeaseR\x06leases\x12\x12\n" +
-	"\x04lock\x18\f \x01(\tR\x04lock\"G\n" +
+	"\x04lock\x18\f \x01(\tR\x04lock\x12\x17\n" +
+	"\x04size\x18\r \x01(\rH\x00R\x04size\x88\x01\x01B\a\n" +
+	"\x05_size\"G\n" +
 	"\x14CancelAcquireRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x10\n" +
@@ -4425,14 +4497,15 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\aBlocked\x12*\n" +
 	"\x06waiter\x18\x01 \x01(\v2\x12.lkactor.v1.WaiterR\x06waiter\x12\x12\n" +
 	"\x04lock\x18\x02 \x01(\tR\x04lock\x12/\n" +
-	"\x06holder\x18\x03 \x01(\v2\x17.lkactor.v1.SessionInfoR\x06holder\"\xad\x01\n" +
+	"\x06holder\x18\x03 \x01(\v2\x17.lkactor.v1.SessionInfoR\x06holder\"\xc3\x01\n" +
 	"\x10ListLocksRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x16\n" +
 	"\x06cursor\x18\x03 \x01(\tR\x06cursor\x12\x1c\n" +
 	"\tcontended\x18\x04 \x01(\bR\tcontended\x12\x1a\n" +
 	"\bcontains\x18\x05 \x01(\tR\bcontains\x12\x12\n" +
-	"\x04host\x18\x06 \x01(\tR\x04host\"x\n" +
+	"\x04host\x18\x06 \x01(\tR\x04host\x12\x14\n" +
+	"\x05sized\x18\a \x01(\bR\x05sized\"x\n" +
 	"\x11ListLocksResponse\x12&\n" +
 	"\x05locks\x18\x01 \x03(\v2\x10.lkactor.v1.LockR\x05locks\x12\x1f\n" +
 	"\vnext_cursor\x18\x02 \x01(\tR\n" +
@@ -4498,25 +4571,26 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\bheld_for\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\aheldFor\x12:\n" +
 	"\vrefused_ago\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\n" +
 	"refusedAgo\"\x11\n" +
-	"\x0fGetStatsRequest\"\xad\t\n" +
+	"\x0fGetStatsRequest\"\xf2\t\n" +
 	"\x10GetStatsResponse\x12;\n" +
 	"\x06totals\x18\x01 \x01(\v2#.lkactor.v1.GetStatsResponse.TotalsR\x06totals\x12=\n" +
 	"\asamples\x18\x02 \x03(\v2#.lkactor.v1.GetStatsResponse.SampleR\asamples\x12>\n" +
 	"\rsample_period\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\fsamplePeriod\x12D\n" +
 	"\bblockers\x18\x04 \x03(\v2$.lkactor.v1.GetStatsResponse.BlockerB\x02\x18\x01R\bblockers\x12:\n" +
 	"\x05roots\x18\x05 \x03(\v2$.lkactor.v1.GetStatsResponse.BlockerR\x05roots\x12\x1c\n" +
-	"\ttruncated\x18\x06 \x01(\bR\ttruncated\x1a\xc4\x01\n" +
+	"\ttruncated\x18\x06 \x01(\bR\ttruncated\x1a\xe7\x01\n" +
 	"\x06Totals\x12\x1a\n" +
 	"\bsessions\x18\x01 \x01(\rR\bsessions\x12\x1d\n" +
 	"\n" +
 	"held_locks\x18\x02 \x01(\rR\theldLocks\x12'\n" +
 	"\x0fcontended_locks\x18\x03 \x01(\rR\x0econtendedLocks\x12\x18\n" +
 	"\awaiters\x18\x04 \x01(\rR\awaiters\x12<\n" +
-	"\flongest_wait\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\vlongestWait\x1a\x8e\x01\n" +
+	"\flongest_wait\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\vlongestWait\x12!\n" +
+	"\fpaused_pools\x18\x06 \x01(\rR\vpausedPools\x1a\x8e\x01\n" +
 	"\x06Sample\x12\x16\n" +
 	"\x06grants\x18\x01 \x01(\rR\x06grants\x126\n" +
 	"\tmean_wait\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\bmeanWait\x124\n" +
-	"\bmax_wait\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\amaxWait\x1a\xe4\x03\n" +
+	"\bmax_wait\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\amaxWait\x1a\x86\x04\n" +
 	"\aBlocker\x12*\n" +
 	"\x06holder\x18\x01 \x01(\v2\x12.lkactor.v1.HolderR\x06holder\x12%\n" +
 	"\x0edirect_waiters\x18\x02 \x01(\rR\rdirectWaiters\x12<\n" +
@@ -4531,7 +4605,9 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\x13longest_wait_behind\x18\t \x01(\v2\x19.google.protobuf.DurationR\x11longestWaitBehind\x12!\n" +
 	"\fholder_count\x18\n" +
 	" \x01(\rR\vholderCount\x12\x18\n" +
-	"\ablocked\x18\v \x01(\rR\ablocked\"\x10\n" +
+	"\ablocked\x18\v \x01(\rR\ablocked\x12\x17\n" +
+	"\x04size\x18\f \x01(\rH\x00R\x04size\x88\x01\x01B\a\n" +
+	"\x05_size\"\x10\n" +
 	"\x0eGetUserRequest\"\xd1\x01\n" +
 	"\x0fGetUserResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12<\n" +
@@ -4556,7 +4632,7 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\x05items\x18\x01 \x03(\v2\x1e.lkactor.v1.BatchResponse.ItemR\x05items\x1aN\n" +
 	"\x04Item\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x120\n" +
-	"\bresponse\x18\x02 \x01(\v2\x14.lkactor.v1.ResponseR\bresponse\"\xab\n" +
+	"\bresponse\x18\x02 \x01(\v2\x14.lkactor.v1.ResponseR\bresponse\"\xe0\n" +
 	"\n" +
 	"\aRequest\x12C\n" +
 	"\fopen_session\x18\x02 \x01(\v2\x1e.lkactor.v1.OpenSessionRequestH\x00R\vopenSession\x12=\n" +
@@ -4584,9 +4660,9 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"listEvents\x12F\n" +
 	"\rlist_problems\x18\x14 \x01(\v2\x1f.lkactor.v1.ListProblemsRequestH\x00R\flistProblems\x12:\n" +
 	"\tget_stats\x18\x15 \x01(\v2\x1b.lkactor.v1.GetStatsRequestH\x00R\bgetStats\x12:\n" +
-	"\tmark_done\x18\x16 \x01(\v2\x1b.lkactor.v1.MarkDoneRequestH\x00R\bmarkDoneB\x04\n" +
-	"\x02op\"\xf0\n" +
-	"\n" +
+	"\tmark_done\x18\x16 \x01(\v2\x1b.lkactor.v1.MarkDoneRequestH\x00R\bmarkDone\x123\n" +
+	"\x06resize\x18\x17 \x01(\v2\x19.lkactor.v1.ResizeRequestH\x00R\x06resizeB\x04\n" +
+	"\x02op\"\xa6\v\n" +
 	"\bResponse\x12)\n" +
 	"\x05error\x18\x01 \x01(\v2\x11.lkactor.v1.ErrorH\x00R\x05error\x12D\n" +
 	"\fopen_session\x18\x02 \x01(\v2\x1f.lkactor.v1.OpenSessionResponseH\x00R\vopenSession\x12>\n" +
@@ -4614,7 +4690,8 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"listEvents\x12G\n" +
 	"\rlist_problems\x18\x14 \x01(\v2 .lkactor.v1.ListProblemsResponseH\x00R\flistProblems\x12;\n" +
 	"\tget_stats\x18\x15 \x01(\v2\x1c.lkactor.v1.GetStatsResponseH\x00R\bgetStats\x12;\n" +
-	"\tmark_done\x18\x16 \x01(\v2\x1c.lkactor.v1.MarkDoneResponseH\x00R\bmarkDoneB\b\n" +
+	"\tmark_done\x18\x16 \x01(\v2\x1c.lkactor.v1.MarkDoneResponseH\x00R\bmarkDone\x124\n" +
+	"\x06resize\x18\x17 \x01(\v2\x1a.lkactor.v1.ResizeResponseH\x00R\x06resizeB\b\n" +
 	"\x06result2\xc3\f\n" +
 	"\vLockService\x12N\n" +
 	"\vOpenSession\x12\x1e.lkactor.v1.OpenSessionRequest\x1a\x1f.lkactor.v1.OpenSessionResponse\x12H\n" +
@@ -4728,10 +4805,12 @@ var file_lkactor_v1_lock_proto_goTypes = []any{
 	(*SessionInfo)(nil),                // 68: lkactor.v1.SessionInfo
 	(*RevokeRequest)(nil),              // 69: lkactor.v1.RevokeRequest
 	(*RevokeSessionRequest)(nil),       // 70: lkactor.v1.RevokeSessionRequest
-	(*Error)(nil),                      // 71: lkactor.v1.Error
-	(*RevokeResponse)(nil),             // 72: lkactor.v1.RevokeResponse
-	(*RevokeSessionResponse)(nil),      // 73: lkactor.v1.RevokeSessionResponse
-	(*Waiter)(nil),                     // 74: lkactor.v1.Waiter
+	(*ResizeRequest)(nil),              // 71: lkactor.v1.ResizeRequest
+	(*Error)(nil),                      // 72: lkactor.v1.Error
+	(*RevokeResponse)(nil),             // 73: lkactor.v1.RevokeResponse
+	(*RevokeSessionResponse)(nil),      // 74: lkactor.v1.RevokeSessionResponse
+	(*ResizeResponse)(nil),             // 75: lkactor.v1.ResizeResponse
+	(*Waiter)(nil),                     // 76: lkactor.v1.Waiter
 }
 var file_lkactor_v1_lock_proto_depIdxs = []int32{
 	57,  // 0: lkactor.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
@@ -4807,90 +4886,92 @@ var file_lkactor_v1_lock_proto_depIdxs = []int32{
 	36,  // 70: lkactor.v1.Request.list_problems:type_name -> lkactor.v1.ListProblemsRequest
 	39,  // 71: lkactor.v1.Request.get_stats:type_name -> lkactor.v1.GetStatsRequest
 	16,  // 72: lkactor.v1.Request.mark_done:type_name -> lkactor.v1.MarkDoneRequest
-	71,  // 73: lkactor.v1.Response.error:type_name -> lkactor.v1.Error
-	2,   // 74: lkactor.v1.Response.open_session:type_name -> lkactor.v1.OpenSessionResponse
-	4,   // 75: lkactor.v1.Response.keep_alive:type_name -> lkactor.v1.KeepAliveResponse
-	6,   // 76: lkactor.v1.Response.close_session:type_name -> lkactor.v1.CloseSessionResponse
-	9,   // 77: lkactor.v1.Response.acquire:type_name -> lkactor.v1.AcquireResponse
-	11,  // 78: lkactor.v1.Response.cancel_acquire:type_name -> lkactor.v1.CancelAcquireResponse
-	13,  // 79: lkactor.v1.Response.renew:type_name -> lkactor.v1.RenewResponse
-	15,  // 80: lkactor.v1.Response.release:type_name -> lkactor.v1.ReleaseResponse
-	19,  // 81: lkactor.v1.Response.write:type_name -> lkactor.v1.WriteResponse
-	21,  // 82: lkactor.v1.Response.delete:type_name -> lkactor.v1.DeleteResponse
-	72,  // 83: lkactor.v1.Response.revoke:type_name -> lkactor.v1.RevokeResponse
-	73,  // 84: lkactor.v1.Response.revoke_session:type_name -> lkactor.v1.RevokeSessionResponse
-	23,  // 85: lkactor.v1.Response.read:type_name -> lkactor.v1.ReadResponse
-	25,  // 86: lkactor.v1.Response.get_lock:type_name -> lkactor.v1.GetLockResponse
-	27,  // 87: lkactor.v1.Response.get_session:type_name -> lkactor.v1.GetSessionResponse
-	29,  // 88: lkactor.v1.Response.list_locks:type_name -> lkactor.v1.ListLocksResponse
-	31,  // 89: lkactor.v1.Response.list_sessions:type_name -> lkactor.v1.ListSessionsResponse
-	33,  // 90: lkactor.v1.Response.get_wait_chain:type_name -> lkactor.v1.GetWaitChainResponse
-	35,  // 91: lkactor.v1.Response.list_events:type_name -> lkactor.v1.ListEventsResponse
-	37,  // 92: lkactor.v1.Response.list_problems:type_name -> lkactor.v1.ListProblemsResponse
-	40,  // 93: lkactor.v1.Response.get_stats:type_name -> lkactor.v1.GetStatsResponse
-	17,  // 94: lkactor.v1.Response.mark_done:type_name -> lkactor.v1.MarkDoneResponse
-	74,  // 95: lkactor.v1.GetSessionResponse.Blocked.waiter:type_name -> lkactor.v1.Waiter
-	68,  // 96: lkactor.v1.GetSessionResponse.Blocked.holder:type_name -> lkactor.v1.SessionInfo
-	74,  // 97: lkactor.v1.GetWaitChainResponse.Link.waiter:type_name -> lkactor.v1.Waiter
-	64,  // 98: lkactor.v1.GetWaitChainResponse.Link.lock:type_name -> lkactor.v1.Lock
-	57,  // 99: lkactor.v1.GetStatsResponse.Totals.longest_wait:type_name -> google.protobuf.Duration
-	57,  // 100: lkactor.v1.GetStatsResponse.Sample.mean_wait:type_name -> google.protobuf.Duration
-	57,  // 101: lkactor.v1.GetStatsResponse.Sample.max_wait:type_name -> google.protobuf.Duration
-	61,  // 102: lkactor.v1.GetStatsResponse.Blocker.holder:type_name -> lkactor.v1.Holder
-	57,  // 103: lkactor.v1.GetStatsResponse.Blocker.longest_wait:type_name -> google.protobuf.Duration
-	68,  // 104: lkactor.v1.GetStatsResponse.Blocker.chain_start:type_name -> lkactor.v1.SessionInfo
-	62,  // 105: lkactor.v1.GetStatsResponse.Blocker.min_hold:type_name -> lkactor.v1.MinHold
-	57,  // 106: lkactor.v1.GetStatsResponse.Blocker.longest_wait_behind:type_name -> google.protobuf.Duration
-	48,  // 107: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
-	1,   // 108: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
-	3,   // 109: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
-	5,   // 110: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
-	7,   // 111: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
-	10,  // 112: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
-	12,  // 113: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
-	14,  // 114: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
-	16,  // 115: lkactor.v1.LockService.MarkDone:input_type -> lkactor.v1.MarkDoneRequest
-	18,  // 116: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
-	20,  // 117: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
-	22,  // 118: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
-	24,  // 119: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
-	26,  // 120: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
-	28,  // 121: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
-	30,  // 122: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
-	32,  // 123: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
-	34,  // 124: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
-	36,  // 125: lkactor.v1.LockService.ListProblems:input_type -> lkactor.v1.ListProblemsRequest
-	39,  // 126: lkactor.v1.LockService.GetStats:input_type -> lkactor.v1.GetStatsRequest
-	41,  // 127: lkactor.v1.LockService.GetUser:input_type -> lkactor.v1.GetUserRequest
-	43,  // 128: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
-	45,  // 129: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
-	2,   // 130: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
-	4,   // 131: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
-	6,   // 132: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
-	9,   // 133: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
-	11,  // 134: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
-	13,  // 135: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
-	15,  // 136: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
-	17,  // 137: lkactor.v1.LockService.MarkDone:output_type -> lkactor.v1.MarkDoneResponse
-	19,  // 138: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
-	21,  // 139: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
-	23,  // 140: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
-	25,  // 141: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
-	27,  // 142: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
-	29,  // 143: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
-	31,  // 144: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
-	33,  // 145: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
-	35,  // 146: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
-	37,  // 147: lkactor.v1.LockService.ListProblems:output_type -> lkactor.v1.ListProblemsResponse
-	40,  // 148: lkactor.v1.LockService.GetStats:output_type -> lkactor.v1.GetStatsResponse
-	42,  // 149: lkactor.v1.LockService.GetUser:output_type -> lkactor.v1.GetUserResponse
-	44,  // 150: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
-	46,  // 151: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
-	130, // [130:152] is the sub-list for method output_type
-	108, // [108:130] is the sub-list for method input_type
-	108, // [108:108] is the sub-list for extension type_name
-	108, // [108:108] is the sub-list for extension extendee
-	0,   // [0:108] is the sub-list for field type_name
+	71,  // 73: lkactor.v1.Request.resize:type_name -> lkactor.v1.ResizeRequest
+	72,  // 74: lkactor.v1.Response.error:type_name -> lkactor.v1.Error
+	2,   // 75: lkactor.v1.Response.open_session:type_name -> lkactor.v1.OpenSessionResponse
+	4,   // 76: lkactor.v1.Response.keep_alive:type_name -> lkactor.v1.KeepAliveResponse
+	6,   // 77: lkactor.v1.Response.close_session:type_name -> lkactor.v1.CloseSessionResponse
+	9,   // 78: lkactor.v1.Response.acquire:type_name -> lkactor.v1.AcquireResponse
+	11,  // 79: lkactor.v1.Response.cancel_acquire:type_name -> lkactor.v1.CancelAcquireResponse
+	13,  // 80: lkactor.v1.Response.renew:type_name -> lkactor.v1.RenewResponse
+	15,  // 81: lkactor.v1.Response.release:type_name -> lkactor.v1.ReleaseResponse
+	19,  // 82: lkactor.v1.Response.write:type_name -> lkactor.v1.WriteResponse
+	21,  // 83: lkactor.v1.Response.delete:type_name -> lkactor.v1.DeleteResponse
+	73,  // 84: lkactor.v1.Response.revoke:type_name -> lkactor.v1.RevokeResponse
+	74,  // 85: lkactor.v1.Response.revoke_session:type_name -> lkactor.v1.RevokeSessionResponse
+	23,  // 86: lkactor.v1.Response.read:type_name -> lkactor.v1.ReadResponse
+	25,  // 87: lkactor.v1.Response.get_lock:type_name -> lkactor.v1.GetLockResponse
+	27,  // 88: lkactor.v1.Response.get_session:type_name -> lkactor.v1.GetSessionResponse
+	29,  // 89: lkactor.v1.Response.list_locks:type_name -> lkactor.v1.ListLocksResponse
+	31,  // 90: lkactor.v1.Response.list_sessions:type_name -> lkactor.v1.ListSessionsResponse
+	33,  // 91: lkactor.v1.Response.get_wait_chain:type_name -> lkactor.v1.GetWaitChainResponse
+	35,  // 92: lkactor.v1.Response.list_events:type_name -> lkactor.v1.ListEventsResponse
+	37,  // 93: lkactor.v1.Response.list_problems:type_name -> lkactor.v1.ListProblemsResponse
+	40,  // 94: lkactor.v1.Response.get_stats:type_name -> lkactor.v1.GetStatsResponse
+	17,  // 95: lkactor.v1.Response.mark_done:type_name -> lkactor.v1.MarkDoneResponse
+	75,  // 96: lkactor.v1.Response.resize:type_name -> lkactor.v1.ResizeResponse
+	76,  // 97: lkactor.v1.GetSessionResponse.Blocked.waiter:type_name -> lkactor.v1.Waiter
+	68,  // 98: lkactor.v1.GetSessionResponse.Blocked.holder:type_name -> lkactor.v1.SessionInfo
+	76,  // 99: lkactor.v1.GetWaitChainResponse.Link.waiter:type_name -> lkactor.v1.Waiter
+	64,  // 100: lkactor.v1.GetWaitChainResponse.Link.lock:type_name -> lkactor.v1.Lock
+	57,  // 101: lkactor.v1.GetStatsResponse.Totals.longest_wait:type_name -> google.protobuf.Duration
+	57,  // 102: lkactor.v1.GetStatsResponse.Sample.mean_wait:type_name -> google.protobuf.Duration
+	57,  // 103: lkactor.v1.GetStatsResponse.Sample.max_wait:type_name -> google.protobuf.Duration
+	61,  // 104: lkactor.v1.GetStatsResponse.Blocker.holder:type_name -> lkactor.v1.Holder
+	57,  // 105: lkactor.v1.GetStatsResponse.Blocker.longest_wait:type_name -> google.protobuf.Duration
+	68,  // 106: lkactor.v1.GetStatsResponse.Blocker.chain_start:type_name -> lkactor.v1.SessionInfo
+	62,  // 107: lkactor.v1.GetStatsResponse.Blocker.min_hold:type_name -> lkactor.v1.MinHold
+	57,  // 108: lkactor.v1.GetStatsResponse.Blocker.longest_wait_behind:type_name -> google.protobuf.Duration
+	48,  // 109: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
+	1,   // 110: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
+	3,   // 111: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
+	5,   // 112: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
+	7,   // 113: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
+	10,  // 114: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
+	12,  // 115: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
+	14,  // 116: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
+	16,  // 117: lkactor.v1.LockService.MarkDone:input_type -> lkactor.v1.MarkDoneRequest
+	18,  // 118: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
+	20,  // 119: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
+	22,  // 120: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
+	24,  // 121: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
+	26,  // 122: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
+	28,  // 123: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
+	30,  // 124: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
+	32,  // 125: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
+	34,  // 126: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
+	36,  // 127: lkactor.v1.LockService.ListProblems:input_type -> lkactor.v1.ListProblemsRequest
+	39,  // 128: lkactor.v1.LockService.GetStats:input_type -> lkactor.v1.GetStatsRequest
+	41,  // 129: lkactor.v1.LockService.GetUser:input_type -> lkactor.v1.GetUserRequest
+	43,  // 130: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
+	45,  // 131: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
+	2,   // 132: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
+	4,   // 133: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
+	6,   // 134: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
+	9,   // 135: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
+	11,  // 136: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
+	13,  // 137: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
+	15,  // 138: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
+	17,  // 139: lkactor.v1.LockService.MarkDone:output_type -> lkactor.v1.MarkDoneResponse
+	19,  // 140: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
+	21,  // 141: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
+	23,  // 142: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
+	25,  // 143: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
+	27,  // 144: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
+	29,  // 145: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
+	31,  // 146: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
+	33,  // 147: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
+	35,  // 148: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
+	37,  // 149: lkactor.v1.LockService.ListProblems:output_type -> lkactor.v1.ListProblemsResponse
+	40,  // 150: lkactor.v1.LockService.GetStats:output_type -> lkactor.v1.GetStatsResponse
+	42,  // 151: lkactor.v1.LockService.GetUser:output_type -> lkactor.v1.GetUserResponse
+	44,  // 152: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
+	46,  // 153: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
+	132, // [132:154] is the sub-list for method output_type
+	110, // [110:132] is the sub-list for method input_type
+	110, // [110:110] is the sub-list for extension type_name
+	110, // [110:110] is the sub-list for extension extendee
+	0,   // [0:110] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_lock_proto_init() }
@@ -4900,6 +4981,7 @@ func file_lkactor_v1_lock_proto_init() {
 	}
 	file_lkactor_v1_admin_proto_init()
 	file_lkactor_v1_types_proto_init()
+	file_lkactor_v1_lock_proto_msgTypes[8].OneofWrappers = []any{}
 	file_lkactor_v1_lock_proto_msgTypes[22].OneofWrappers = []any{}
 	file_lkactor_v1_lock_proto_msgTypes[33].OneofWrappers = []any{}
 	file_lkactor_v1_lock_proto_msgTypes[42].OneofWrappers = []any{}
@@ -4925,6 +5007,7 @@ func file_lkactor_v1_lock_proto_init() {
 		(*Request_ListProblems)(nil),
 		(*Request_GetStats)(nil),
 		(*Request_MarkDone)(nil),
+		(*Request_Resize)(nil),
 	}
 	file_lkactor_v1_lock_proto_msgTypes[47].OneofWrappers = []any{
 		(*Response_Error)(nil),
@@ -4949,7 +5032,9 @@ func file_lkactor_v1_lock_proto_init() {
 		(*Response_ListProblems)(nil),
 		(*Response_GetStats)(nil),
 		(*Response_MarkDone)(nil),
+		(*Response_Resize)(nil),
 	}
+	file_lkactor_v1_lock_proto_msgTypes[53].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -743,7 +743,10 @@ type LockState struct {
 	LastUsed int64 `protobuf:"varint,7,opt,name=last_used,json=lastUsed,proto3" json:"last_used,omitempty"`
 	// The user against whose quota the values count: the last one who wrote, or else the one who
 	// caused the first record (N14).
-	StoredBy      string `protobuf:"bytes,8,opt,name=stored_by,json=storedBy,proto3" json:"stored_by,omitempty"`
+	StoredBy string `protobuf:"bytes,8,opt,name=stored_by,json=storedBy,proto3" json:"stored_by,omitempty"`
+	// As in Lock.
+	Limit         uint32          `protobuf:"varint,9,opt,name=limit,proto3" json:"limit,omitempty"`
+	Size          *LockState_Size `protobuf:"bytes,10,opt,name=size,proto3" json:"size,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -832,6 +835,20 @@ func (x *LockState) GetStoredBy() string {
 		return x.StoredBy
 	}
 	return ""
+}
+
+func (x *LockState) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *LockState) GetSize() *LockState_Size {
+	if x != nil {
+		return x.Size
+	}
+	return nil
 }
 
 // Tick advances the clock (E2).
@@ -1158,6 +1175,67 @@ func (x *LockState_MinHold) GetDeadline() int64 {
 	return 0
 }
 
+type LockState_Size struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Slots uint32                 `protobuf:"varint,1,opt,name=slots,proto3" json:"slots,omitempty"`
+	// Who stored it, and when.
+	User          string `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
+	Since         int64  `protobuf:"varint,3,opt,name=since,proto3" json:"since,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LockState_Size) Reset() {
+	*x = LockState_Size{}
+	mi := &file_lkactor_v1_log_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LockState_Size) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LockState_Size) ProtoMessage() {}
+
+func (x *LockState_Size) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_log_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LockState_Size.ProtoReflect.Descriptor instead.
+func (*LockState_Size) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_log_proto_rawDescGZIP(), []int{6, 2}
+}
+
+func (x *LockState_Size) GetSlots() uint32 {
+	if x != nil {
+		return x.Slots
+	}
+	return 0
+}
+
+func (x *LockState_Size) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *LockState_Size) GetSince() int64 {
+	if x != nil {
+		return x.Since
+	}
+	return 0
+}
+
 var File_lkactor_v1_log_proto protoreflect.FileDescriptor
 
 const file_lkactor_v1_log_proto_rawDesc = "" +
@@ -1242,7 +1320,7 @@ const file_lkactor_v1_log_proto_rawDesc = "" +
 	"\bmin_hold\x18\x05 \x01(\x03R\aminHold\x12\x14\n" +
 	"\x05limit\x18\x06 \x01(\rR\x05limit\x12\x16\n" +
 	"\x06latest\x18\a \x01(\x03R\x06latest\x12\x12\n" +
-	"\x04once\x18\b \x01(\tR\x04once\"\x84\x06\n" +
+	"\x04once\x18\b \x01(\tR\x04once\"\x92\a\n" +
 	"\tLockState\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
@@ -1252,7 +1330,10 @@ const file_lkactor_v1_log_proto_rawDesc = "" +
 	"\aentries\x18\x05 \x03(\v2\x1b.lkactor.v1.LockState.EntryR\aentries\x128\n" +
 	"\bmin_hold\x18\x06 \x01(\v2\x1d.lkactor.v1.LockState.MinHoldR\aminHold\x12\x1b\n" +
 	"\tlast_used\x18\a \x01(\x03R\blastUsed\x12\x1b\n" +
-	"\tstored_by\x18\b \x01(\tR\bstoredBy\x1a\x8b\x02\n" +
+	"\tstored_by\x18\b \x01(\tR\bstoredBy\x12\x14\n" +
+	"\x05limit\x18\t \x01(\rR\x05limit\x12.\n" +
+	"\x04size\x18\n" +
+	" \x01(\v2\x1a.lkactor.v1.LockState.SizeR\x04size\x1a\x8b\x02\n" +
 	"\x05Entry\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x124\n" +
@@ -1268,7 +1349,11 @@ const file_lkactor_v1_log_proto_rawDesc = "" +
 	"\aMinHold\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x03R\x05token\x12\x1a\n" +
-	"\bdeadline\x18\x03 \x01(\x03R\bdeadline\x1a9\n" +
+	"\bdeadline\x18\x03 \x01(\x03R\bdeadline\x1aF\n" +
+	"\x04Size\x12\x14\n" +
+	"\x05slots\x18\x01 \x01(\rR\x05slots\x12\x12\n" +
+	"\x04user\x18\x02 \x01(\tR\x04user\x12\x14\n" +
+	"\x05since\x18\x03 \x01(\x03R\x05since\x1a9\n" +
 	"\vValuesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B-Z+github.com/leasekeeper/lkactor/sequencer/pbb\x06proto3"
@@ -1285,7 +1370,7 @@ func file_lkactor_v1_log_proto_rawDescGZIP() []byte {
 	return file_lkactor_v1_log_proto_rawDescData
 }
 
-var file_lkactor_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_lkactor_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_lkactor_v1_log_proto_goTypes = []any{
 	(*Command)(nil),               // 0: lkactor.v1.Command
 	(*Proposal)(nil),              // 1: lkactor.v1.Proposal
@@ -1299,40 +1384,42 @@ var file_lkactor_v1_log_proto_goTypes = []any{
 	(*SessionState_Claim)(nil),    // 9: lkactor.v1.SessionState.Claim
 	(*LockState_Entry)(nil),       // 10: lkactor.v1.LockState.Entry
 	(*LockState_MinHold)(nil),     // 11: lkactor.v1.LockState.MinHold
-	nil,                           // 12: lkactor.v1.LockState.ValuesEntry
-	(*Request)(nil),               // 13: lkactor.v1.Request
-	(*timestamppb.Timestamp)(nil), // 14: google.protobuf.Timestamp
-	(*SessionInfo)(nil),           // 15: lkactor.v1.SessionInfo
-	(AcquireStatus)(0),            // 16: lkactor.v1.AcquireStatus
-	(*WaitEdge)(nil),              // 17: lkactor.v1.WaitEdge
-	(Mode)(0),                     // 18: lkactor.v1.Mode
+	(*LockState_Size)(nil),        // 12: lkactor.v1.LockState.Size
+	nil,                           // 13: lkactor.v1.LockState.ValuesEntry
+	(*Request)(nil),               // 14: lkactor.v1.Request
+	(*timestamppb.Timestamp)(nil), // 15: google.protobuf.Timestamp
+	(*SessionInfo)(nil),           // 16: lkactor.v1.SessionInfo
+	(AcquireStatus)(0),            // 17: lkactor.v1.AcquireStatus
+	(*WaitEdge)(nil),              // 18: lkactor.v1.WaitEdge
+	(Mode)(0),                     // 19: lkactor.v1.Mode
 }
 var file_lkactor_v1_log_proto_depIdxs = []int32{
-	13, // 0: lkactor.v1.Command.request:type_name -> lkactor.v1.Request
+	14, // 0: lkactor.v1.Command.request:type_name -> lkactor.v1.Request
 	7,  // 1: lkactor.v1.Command.tick:type_name -> lkactor.v1.Command.Tick
 	8,  // 2: lkactor.v1.Command.drop_locks:type_name -> lkactor.v1.Command.DropLocks
 	0,  // 3: lkactor.v1.Proposal.commands:type_name -> lkactor.v1.Command
 	3,  // 4: lkactor.v1.SnapshotRecord.engine:type_name -> lkactor.v1.EngineState
 	4,  // 5: lkactor.v1.SnapshotRecord.session:type_name -> lkactor.v1.SessionState
 	6,  // 6: lkactor.v1.SnapshotRecord.lock:type_name -> lkactor.v1.LockState
-	14, // 7: lkactor.v1.EngineState.epoch:type_name -> google.protobuf.Timestamp
-	15, // 8: lkactor.v1.SessionState.info:type_name -> lkactor.v1.SessionInfo
-	16, // 9: lkactor.v1.SessionState.last_status:type_name -> lkactor.v1.AcquireStatus
-	17, // 10: lkactor.v1.SessionState.last_cycle:type_name -> lkactor.v1.WaitEdge
+	15, // 7: lkactor.v1.EngineState.epoch:type_name -> google.protobuf.Timestamp
+	16, // 8: lkactor.v1.SessionState.info:type_name -> lkactor.v1.SessionInfo
+	17, // 9: lkactor.v1.SessionState.last_status:type_name -> lkactor.v1.AcquireStatus
+	18, // 10: lkactor.v1.SessionState.last_cycle:type_name -> lkactor.v1.WaitEdge
 	9,  // 11: lkactor.v1.SessionState.last_claims:type_name -> lkactor.v1.SessionState.Claim
-	18, // 12: lkactor.v1.AcquireOptions.mode:type_name -> lkactor.v1.Mode
-	12, // 13: lkactor.v1.LockState.values:type_name -> lkactor.v1.LockState.ValuesEntry
+	19, // 12: lkactor.v1.AcquireOptions.mode:type_name -> lkactor.v1.Mode
+	13, // 13: lkactor.v1.LockState.values:type_name -> lkactor.v1.LockState.ValuesEntry
 	10, // 14: lkactor.v1.LockState.entries:type_name -> lkactor.v1.LockState.Entry
 	11, // 15: lkactor.v1.LockState.min_hold:type_name -> lkactor.v1.LockState.MinHold
-	14, // 16: lkactor.v1.Command.Tick.wall_time:type_name -> google.protobuf.Timestamp
-	5,  // 17: lkactor.v1.SessionState.Claim.options:type_name -> lkactor.v1.AcquireOptions
-	5,  // 18: lkactor.v1.LockState.Entry.options:type_name -> lkactor.v1.AcquireOptions
-	15, // 19: lkactor.v1.LockState.MinHold.session:type_name -> lkactor.v1.SessionInfo
-	20, // [20:20] is the sub-list for method output_type
-	20, // [20:20] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	12, // 16: lkactor.v1.LockState.size:type_name -> lkactor.v1.LockState.Size
+	15, // 17: lkactor.v1.Command.Tick.wall_time:type_name -> google.protobuf.Timestamp
+	5,  // 18: lkactor.v1.SessionState.Claim.options:type_name -> lkactor.v1.AcquireOptions
+	5,  // 19: lkactor.v1.LockState.Entry.options:type_name -> lkactor.v1.AcquireOptions
+	16, // 20: lkactor.v1.LockState.MinHold.session:type_name -> lkactor.v1.SessionInfo
+	21, // [21:21] is the sub-list for method output_type
+	21, // [21:21] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_log_proto_init() }
@@ -1360,7 +1447,7 @@ func file_lkactor_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lkactor_v1_log_proto_rawDesc), len(file_lkactor_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   13,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

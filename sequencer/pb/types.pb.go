@@ -179,6 +179,9 @@ const (
 	EventType_EVENT_TYPE_WRITE_REJECTED EventType = 10
 	EventType_EVENT_TYPE_SESSION_OPENED EventType = 11
 	EventType_EVENT_TYPE_SESSION_ENDED  EventType = 12
+	// A user stored a size for the lock, which replaces any earlier one (N16).
+	EventType_EVENT_TYPE_SIZE_SET     EventType = 20
+	EventType_EVENT_TYPE_SIZE_REMOVED EventType = 21
 	// The store accepted a Write, Delete or MarkDone.
 	EventType_EVENT_TYPE_WRITE_ACCEPTED EventType = 13
 	// An acquire got ACQUIRE_STATUS_LOCKED.
@@ -192,7 +195,7 @@ const (
 	// A mark: the history is complete up to this command and time.
 	EventType_EVENT_TYPE_PROGRESS EventType = 18
 	// Only from ReadHistory: the history is missing until time. The repeated events that follow
-	// replace all earlier leases, requests and minimum holds.
+	// replace all earlier leases, requests, minimum holds and sizes.
 	EventType_EVENT_TYPE_GAP EventType = 19
 )
 
@@ -212,6 +215,8 @@ var (
 		10: "EVENT_TYPE_WRITE_REJECTED",
 		11: "EVENT_TYPE_SESSION_OPENED",
 		12: "EVENT_TYPE_SESSION_ENDED",
+		20: "EVENT_TYPE_SIZE_SET",
+		21: "EVENT_TYPE_SIZE_REMOVED",
 		13: "EVENT_TYPE_WRITE_ACCEPTED",
 		14: "EVENT_TYPE_REFUSED",
 		15: "EVENT_TYPE_REJECTED",
@@ -234,6 +239,8 @@ var (
 		"EVENT_TYPE_WRITE_REJECTED":   10,
 		"EVENT_TYPE_SESSION_OPENED":   11,
 		"EVENT_TYPE_SESSION_ENDED":    12,
+		"EVENT_TYPE_SIZE_SET":         20,
+		"EVENT_TYPE_SIZE_REMOVED":     21,
 		"EVENT_TYPE_WRITE_ACCEPTED":   13,
 		"EVENT_TYPE_REFUSED":          14,
 		"EVENT_TYPE_REJECTED":         15,
@@ -381,6 +388,8 @@ const (
 	Reason_REASON_REVISION_OUT_OF_RANGE Reason = 12
 	// failed_precondition: a backup or cluster action is not possible in the cluster's current state.
 	Reason_REASON_CLUSTER_STATE Reason = 13
+	// failed_precondition: Resize with require_pool named a lock that is not known as a pool (N16).
+	Reason_REASON_NOT_A_POOL Reason = 14
 )
 
 // Enum value maps for Reason.
@@ -400,6 +409,7 @@ var (
 		11: "REASON_STOPPED",
 		12: "REASON_REVISION_OUT_OF_RANGE",
 		13: "REASON_CLUSTER_STATE",
+		14: "REASON_NOT_A_POOL",
 	}
 	Reason_value = map[string]int32{
 		"REASON_UNSPECIFIED":           0,
@@ -416,6 +426,7 @@ var (
 		"REASON_STOPPED":               11,
 		"REASON_REVISION_OUT_OF_RANGE": 12,
 		"REASON_CLUSTER_STATE":         13,
+		"REASON_NOT_A_POOL":            14,
 	}
 )
 
@@ -452,7 +463,7 @@ const (
 	RequestedLock_STATE_UNSPECIFIED RequestedLock_State = 0
 	// The request could have the lock now.
 	RequestedLock_STATE_FREE RequestedLock_State = 1
-	// It conflicts with the holders or a minimum hold, or an older request is queued.
+	// It conflicts with the holders, a minimum hold or a pause, or an older request is queued.
 	RequestedLock_STATE_BUSY RequestedLock_State = 2
 	// The set has taken the lock, and keeps it while it waits for the others.
 	RequestedLock_STATE_KEPT RequestedLock_State = 3
@@ -779,11 +790,13 @@ func (x *Session) GetRequested() []*RequestedLock {
 
 // RequestedLock is one lock of a queued request.
 type RequestedLock struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Lock          string                 `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`
-	Mode          Mode                   `protobuf:"varint,2,opt,name=mode,proto3,enum=lkactor.v1.Mode" json:"mode,omitempty"`
-	Limit         uint32                 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
-	State         RequestedLock_State    `protobuf:"varint,4,opt,name=state,proto3,enum=lkactor.v1.RequestedLock_State" json:"state,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Lock  string                 `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`
+	Mode  Mode                   `protobuf:"varint,2,opt,name=mode,proto3,enum=lkactor.v1.Mode" json:"mode,omitempty"`
+	Limit uint32                 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	State RequestedLock_State    `protobuf:"varint,4,opt,name=state,proto3,enum=lkactor.v1.RequestedLock_State" json:"state,omitempty"`
+	// The lock's stored size, as in Lock.
+	Size          *uint32 `protobuf:"varint,5,opt,name=size,proto3,oneof" json:"size,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -844,6 +857,13 @@ func (x *RequestedLock) GetState() RequestedLock_State {
 		return x.State
 	}
 	return RequestedLock_STATE_UNSPECIFIED
+}
+
+func (x *RequestedLock) GetSize() uint32 {
+	if x != nil && x.Size != nil {
+		return *x.Size
+	}
+	return 0
 }
 
 // Holder is a lease together with its session.
@@ -1117,8 +1137,15 @@ type Lock struct {
 	MinHold     *MinHold  `protobuf:"bytes,6,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
 	// The last token issued, or the token floor if the lock has no record (E4).
 	LastToken int64 `protobuf:"varint,7,opt,name=last_token,json=lastToken,proto3" json:"last_token,omitempty"`
-	// The size of the semaphore according to its oldest holder, or 0 if that has no limit (N11).
-	Limit         uint32 `protobuf:"varint,8,opt,name=limit,proto3" json:"limit,omitempty"`
+	// The limit that the lock's jobs name: that of the last request that had one and was queued or
+	// granted, or 0 if there was none (N11). It outlasts that request.
+	Limit uint32 `protobuf:"varint,8,opt,name=limit,proto3" json:"limit,omitempty"`
+	// The number of slots that an admin has stored. It replaces the limit of every request that has
+	// one, and 0 pauses the pool (N16).
+	Size *uint32 `protobuf:"varint,9,opt,name=size,proto3,oneof" json:"size,omitempty"`
+	// If size is set: the user who stored it, and the time since then.
+	ResizedBy     string               `protobuf:"bytes,10,opt,name=resized_by,json=resizedBy,proto3" json:"resized_by,omitempty"`
+	ResizedAgo    *durationpb.Duration `protobuf:"bytes,11,opt,name=resized_ago,json=resizedAgo,proto3" json:"resized_ago,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1207,6 +1234,27 @@ func (x *Lock) GetLimit() uint32 {
 		return x.Limit
 	}
 	return 0
+}
+
+func (x *Lock) GetSize() uint32 {
+	if x != nil && x.Size != nil {
+		return *x.Size
+	}
+	return 0
+}
+
+func (x *Lock) GetResizedBy() string {
+	if x != nil {
+		return x.ResizedBy
+	}
+	return ""
+}
+
+func (x *Lock) GetResizedAgo() *durationpb.Duration {
+	if x != nil {
+		return x.ResizedAgo
+	}
+	return nil
 }
 
 // Interval is a lease or a wait in the queue that has ended.
@@ -1473,7 +1521,7 @@ type Event struct {
 	Token    int64                  `protobuf:"varint,7,opt,name=token,proto3" json:"token,omitempty"`
 	Slot     *uint32                `protobuf:"varint,8,opt,name=slot,proto3,oneof" json:"slot,omitempty"`
 	Cause    Cause                  `protobuf:"varint,9,opt,name=cause,proto3,enum=lkactor.v1.Cause" json:"cause,omitempty"`
-	// The user who revoked (CAUSE_REVOKED), or who sent the request whose outcome this is.
+	// The user who revoked (CAUSE_REVOKED) or resized, or who sent the request whose outcome this is.
 	User string `protobuf:"bytes,10,opt,name=user,proto3" json:"user,omitempty"`
 	// For a deadlock, as in AcquireResponse.
 	Cycle []*WaitEdge `protobuf:"bytes,11,rep,name=cycle,proto3" json:"cycle,omitempty"`
@@ -1497,10 +1545,15 @@ type Event struct {
 	SetSize uint32 `protobuf:"varint,35,opt,name=set_size,json=setSize,proto3" json:"set_size,omitempty"`
 	// For GRANTED: the set still lacks other locks, so its wait goes on.
 	Partial bool `protobuf:"varint,36,opt,name=partial,proto3" json:"partial,omitempty"`
+	// For SIZE_SET: the new size. For REFUSED: the lock's stored size, if it has one.
+	Size *uint32 `protobuf:"varint,37,opt,name=size,proto3,oneof" json:"size,omitempty"`
+	// For a deadlock that a resize caused: that SIZE_SET or SIZE_REMOVED event, without its revision
+	// and time. For other deadlocks, only in the history: the session and lock of the acquire.
+	ClosedBy *Event `protobuf:"bytes,26,opt,name=closed_by,json=closedBy,proto3" json:"closed_by,omitempty"`
 	// The number of the command that caused the event. Commands count from 1, alike on all members.
 	// For a gap, it is the last command before it.
 	Command uint64 `protobuf:"varint,15,opt,name=command,proto3" json:"command,omitempty"`
-	// The event repeats the start of a lease, request or minimum hold from before its file.
+	// The event repeats the start of a lease, request, minimum hold or size from before its file.
 	Repeated bool `protobuf:"varint,16,opt,name=repeated,proto3" json:"repeated,omitempty"`
 	// When the lease, wait, outage or gap that ends here began. A gap may have no known start.
 	// The wait of a set includes all its queues, and its later QUEUED events have that start too.
@@ -1520,12 +1573,12 @@ type Event struct {
 	Blocker     *Event `protobuf:"bytes,23,opt,name=blocker,proto3" json:"blocker,omitempty"`
 	HolderCount uint32 `protobuf:"varint,24,opt,name=holder_count,json=holderCount,proto3" json:"holder_count,omitempty"`
 	WaiterCount uint32 `protobuf:"varint,25,opt,name=waiter_count,json=waiterCount,proto3" json:"waiter_count,omitempty"`
-	// For a deadlock: the session and lock of the acquire that closed it, the number of deadlocked
-	// sessions, and about 4 KiB of them, with no metadata but their hosts.
-	ClosedBy   *Event         `protobuf:"bytes,26,opt,name=closed_by,json=closedBy,proto3" json:"closed_by,omitempty"`
+	// For a deadlock: the number of deadlocked sessions, and about 4 KiB of them, with no metadata but
+	// their hosts.
 	CycleSize  uint32         `protobuf:"varint,27,opt,name=cycle_size,json=cycleSize,proto3" json:"cycle_size,omitempty"`
 	Deadlocked []*SessionInfo `protobuf:"bytes,28,rep,name=deadlocked,proto3" json:"deadlocked,omitempty"`
-	// The size of the semaphore, according to the lease or request (N11).
+	// The limit that a request names, or under which a lease was granted (N11, N16). For SIZE_SET and
+	// SIZE_REMOVED: the limit that the lock's jobs name, as in Lock.
 	Limit uint32 `protobuf:"varint,29,opt,name=limit,proto3" json:"limit,omitempty"`
 	// For a gap: the number of commands in it, if that is known.
 	MissingCommands uint64 `protobuf:"varint,30,opt,name=missing_commands,json=missingCommands,proto3" json:"missing_commands,omitempty"`
@@ -1703,6 +1756,20 @@ func (x *Event) GetPartial() bool {
 	return false
 }
 
+func (x *Event) GetSize() uint32 {
+	if x != nil && x.Size != nil {
+		return *x.Size
+	}
+	return 0
+}
+
+func (x *Event) GetClosedBy() *Event {
+	if x != nil {
+		return x.ClosedBy
+	}
+	return nil
+}
+
 func (x *Event) GetCommand() uint64 {
 	if x != nil {
 		return x.Command
@@ -1778,13 +1845,6 @@ func (x *Event) GetWaiterCount() uint32 {
 		return x.WaiterCount
 	}
 	return 0
-}
-
-func (x *Event) GetClosedBy() *Event {
-	if x != nil {
-		return x.ClosedBy
-	}
-	return nil
 }
 
 func (x *Event) GetCycleSize() uint32 {
@@ -2038,12 +2098,13 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\vwaiting_for\x18\x06 \x01(\tR\n" +
 	"waitingFor\x12'\n" +
 	"\x0frequested_count\x18\a \x01(\rR\x0erequestedCount\x127\n" +
-	"\trequested\x18\b \x03(\v2\x19.lkactor.v1.RequestedLockR\trequested\"\xe6\x01\n" +
+	"\trequested\x18\b \x03(\v2\x19.lkactor.v1.RequestedLockR\trequested\"\x88\x02\n" +
 	"\rRequestedLock\x12\x12\n" +
 	"\x04lock\x18\x01 \x01(\tR\x04lock\x12$\n" +
 	"\x04mode\x18\x02 \x01(\x0e2\x10.lkactor.v1.ModeR\x04mode\x12\x14\n" +
 	"\x05limit\x18\x03 \x01(\rR\x05limit\x125\n" +
-	"\x05state\x18\x04 \x01(\x0e2\x1f.lkactor.v1.RequestedLock.StateR\x05state\"N\n" +
+	"\x05state\x18\x04 \x01(\x0e2\x1f.lkactor.v1.RequestedLock.StateR\x05state\x12\x17\n" +
+	"\x04size\x18\x05 \x01(\rH\x00R\x04size\x88\x01\x01\"N\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -2051,7 +2112,8 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\n" +
 	"STATE_BUSY\x10\x02\x12\x0e\n" +
 	"\n" +
-	"STATE_KEPT\x10\x03\"\xe2\x01\n" +
+	"STATE_KEPT\x10\x03B\a\n" +
+	"\x05_size\"\xe2\x01\n" +
 	"\x06Holder\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\x12'\n" +
 	"\x05lease\x18\x02 \x01(\v2\x11.lkactor.v1.LeaseR\x05lease\x124\n" +
@@ -2072,7 +2134,7 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\aMinHold\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x03R\x05token\x127\n" +
 	"\tremaining\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\tremaining\x121\n" +
-	"\asession\x18\x03 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\"\xa1\x02\n" +
+	"\asession\x18\x03 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\"\x9e\x03\n" +
 	"\x04Lock\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12,\n" +
 	"\aholders\x18\x02 \x03(\v2\x12.lkactor.v1.HolderR\aholders\x12!\n" +
@@ -2082,7 +2144,14 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\bmin_hold\x18\x06 \x01(\v2\x13.lkactor.v1.MinHoldR\aminHold\x12\x1d\n" +
 	"\n" +
 	"last_token\x18\a \x01(\x03R\tlastToken\x12\x14\n" +
-	"\x05limit\x18\b \x01(\rR\x05limit\"\xe6\x02\n" +
+	"\x05limit\x18\b \x01(\rR\x05limit\x12\x17\n" +
+	"\x04size\x18\t \x01(\rH\x00R\x04size\x88\x01\x01\x12\x1d\n" +
+	"\n" +
+	"resized_by\x18\n" +
+	" \x01(\tR\tresizedBy\x12:\n" +
+	"\vresized_ago\x18\v \x01(\v2\x19.google.protobuf.DurationR\n" +
+	"resizedAgoB\a\n" +
+	"\x05_size\"\xe6\x02\n" +
 	"\bInterval\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x03R\x05token\x125\n" +
@@ -2101,7 +2170,7 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\x04lock\x18\x02 \x01(\tR\x04lock\x121\n" +
 	"\ablocker\x18\x03 \x01(\v2\x17.lkactor.v1.SessionInfoR\ablocker\x12\x14\n" +
 	"\x05token\x18\x04 \x01(\x03R\x05token\x12#\n" +
-	"\rstuck_holders\x18\x05 \x01(\rR\fstuckHolders\"\x8c\n" +
+	"\rstuck_holders\x18\x05 \x01(\rR\fstuckHolders\"\xae\n" +
 	"\n" +
 	"\x05Event\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12)\n" +
@@ -2124,7 +2193,9 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\bposition\x18! \x01(\rR\bposition\x123\n" +
 	"\tsuccessor\x18\" \x01(\v2\x15.lkactor.v1.SuccessorR\tsuccessor\x12\x19\n" +
 	"\bset_size\x18# \x01(\rR\asetSize\x12\x18\n" +
-	"\apartial\x18$ \x01(\bR\apartial\x12\x18\n" +
+	"\apartial\x18$ \x01(\bR\apartial\x12\x17\n" +
+	"\x04size\x18% \x01(\rH\x01R\x04size\x88\x01\x01\x12.\n" +
+	"\tclosed_by\x18\x1a \x01(\v2\x11.lkactor.v1.EventR\bclosedBy\x12\x18\n" +
 	"\acommand\x18\x0f \x01(\x04R\acommand\x12\x1a\n" +
 	"\brepeated\x18\x10 \x01(\bR\brepeated\x120\n" +
 	"\x05since\x18\x11 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
@@ -2135,8 +2206,7 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\x05error\x18\x16 \x01(\v2\x11.lkactor.v1.ErrorR\x05error\x12+\n" +
 	"\ablocker\x18\x17 \x01(\v2\x11.lkactor.v1.EventR\ablocker\x12!\n" +
 	"\fholder_count\x18\x18 \x01(\rR\vholderCount\x12!\n" +
-	"\fwaiter_count\x18\x19 \x01(\rR\vwaiterCount\x12.\n" +
-	"\tclosed_by\x18\x1a \x01(\v2\x11.lkactor.v1.EventR\bclosedBy\x12\x1d\n" +
+	"\fwaiter_count\x18\x19 \x01(\rR\vwaiterCount\x12\x1d\n" +
 	"\n" +
 	"cycle_size\x18\x1b \x01(\rR\tcycleSize\x127\n" +
 	"\n" +
@@ -2144,7 +2214,8 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"deadlocked\x12\x14\n" +
 	"\x05limit\x18\x1d \x01(\rR\x05limit\x12)\n" +
 	"\x10missing_commands\x18\x1e \x01(\x04R\x0fmissingCommandsB\a\n" +
-	"\x05_slot\"\xb9\x02\n" +
+	"\x05_slotB\a\n" +
+	"\x05_size\"\xb9\x02\n" +
 	"\aSilence\x12:\n" +
 	"\vsession_ttl\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\n" +
 	"sessionTtl\x12A\n" +
@@ -2177,7 +2248,7 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\x17ACQUIRE_STATUS_CANCELED\x10\x06\x12\x18\n" +
 	"\x14ACQUIRE_STATUS_ENDED\x10\a\x12\x1b\n" +
 	"\x17ACQUIRE_STATUS_REPLACED\x10\b\x12\x17\n" +
-	"\x13ACQUIRE_STATUS_DONE\x10\t*\xa5\x04\n" +
+	"\x13ACQUIRE_STATUS_DONE\x10\t*\xdb\x04\n" +
 	"\tEventType\x12\x1a\n" +
 	"\x16EVENT_TYPE_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11EVENT_TYPE_QUEUED\x10\x01\x12\x16\n" +
@@ -2192,7 +2263,9 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\x19EVENT_TYPE_WRITE_REJECTED\x10\n" +
 	"\x12\x1d\n" +
 	"\x19EVENT_TYPE_SESSION_OPENED\x10\v\x12\x1c\n" +
-	"\x18EVENT_TYPE_SESSION_ENDED\x10\f\x12\x1d\n" +
+	"\x18EVENT_TYPE_SESSION_ENDED\x10\f\x12\x17\n" +
+	"\x13EVENT_TYPE_SIZE_SET\x10\x14\x12\x1b\n" +
+	"\x17EVENT_TYPE_SIZE_REMOVED\x10\x15\x12\x1d\n" +
 	"\x19EVENT_TYPE_WRITE_ACCEPTED\x10\r\x12\x16\n" +
 	"\x12EVENT_TYPE_REFUSED\x10\x0e\x12\x17\n" +
 	"\x13EVENT_TYPE_REJECTED\x10\x0f\x12\x1d\n" +
@@ -2213,7 +2286,7 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\n" +
 	"CAUSE_DONE\x10\t\x12\x0f\n" +
 	"\vCAUSE_MOVED\x10\n" +
-	"*\x81\x03\n" +
+	"*\x98\x03\n" +
 	"\x06Reason\x12\x16\n" +
 	"\x12REASON_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17REASON_INVALID_ARGUMENT\x10\x01\x12\x1c\n" +
@@ -2229,7 +2302,8 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\x12\x12\n" +
 	"\x0eREASON_STOPPED\x10\v\x12 \n" +
 	"\x1cREASON_REVISION_OUT_OF_RANGE\x10\f\x12\x18\n" +
-	"\x14REASON_CLUSTER_STATE\x10\rB-Z+github.com/leasekeeper/lkactor/sequencer/pbb\x06proto3"
+	"\x14REASON_CLUSTER_STATE\x10\r\x12\x15\n" +
+	"\x11REASON_NOT_A_POOL\x10\x0eB-Z+github.com/leasekeeper/lkactor/sequencer/pbb\x06proto3"
 
 var (
 	file_lkactor_v1_types_proto_rawDescOnce sync.Once
@@ -2292,41 +2366,42 @@ var file_lkactor_v1_types_proto_depIdxs = []int32{
 	10, // 18: lkactor.v1.Lock.holders:type_name -> lkactor.v1.Holder
 	11, // 19: lkactor.v1.Lock.waiters:type_name -> lkactor.v1.Waiter
 	12, // 20: lkactor.v1.Lock.min_hold:type_name -> lkactor.v1.MinHold
-	7,  // 21: lkactor.v1.Interval.session:type_name -> lkactor.v1.SessionInfo
-	21, // 22: lkactor.v1.Interval.duration:type_name -> google.protobuf.Duration
-	21, // 23: lkactor.v1.Interval.ended_ago:type_name -> google.protobuf.Duration
-	3,  // 24: lkactor.v1.Interval.cause:type_name -> lkactor.v1.Cause
-	15, // 25: lkactor.v1.Interval.successor:type_name -> lkactor.v1.Successor
-	7,  // 26: lkactor.v1.Successor.session:type_name -> lkactor.v1.SessionInfo
-	7,  // 27: lkactor.v1.WaitEdge.waiter:type_name -> lkactor.v1.SessionInfo
-	7,  // 28: lkactor.v1.WaitEdge.blocker:type_name -> lkactor.v1.SessionInfo
-	2,  // 29: lkactor.v1.Event.type:type_name -> lkactor.v1.EventType
-	22, // 30: lkactor.v1.Event.time:type_name -> google.protobuf.Timestamp
-	7,  // 31: lkactor.v1.Event.session:type_name -> lkactor.v1.SessionInfo
-	0,  // 32: lkactor.v1.Event.mode:type_name -> lkactor.v1.Mode
-	3,  // 33: lkactor.v1.Event.cause:type_name -> lkactor.v1.Cause
-	16, // 34: lkactor.v1.Event.cycle:type_name -> lkactor.v1.WaitEdge
-	21, // 35: lkactor.v1.Event.outage:type_name -> google.protobuf.Duration
-	15, // 36: lkactor.v1.Event.successor:type_name -> lkactor.v1.Successor
-	22, // 37: lkactor.v1.Event.since:type_name -> google.protobuf.Timestamp
-	22, // 38: lkactor.v1.Event.until:type_name -> google.protobuf.Timestamp
-	18, // 39: lkactor.v1.Event.silence:type_name -> lkactor.v1.Silence
-	19, // 40: lkactor.v1.Event.error:type_name -> lkactor.v1.Error
-	17, // 41: lkactor.v1.Event.blocker:type_name -> lkactor.v1.Event
-	17, // 42: lkactor.v1.Event.closed_by:type_name -> lkactor.v1.Event
-	7,  // 43: lkactor.v1.Event.deadlocked:type_name -> lkactor.v1.SessionInfo
-	21, // 44: lkactor.v1.Silence.session_ttl:type_name -> google.protobuf.Duration
-	22, // 45: lkactor.v1.Silence.last_keepalive:type_name -> google.protobuf.Timestamp
-	21, // 46: lkactor.v1.Silence.length:type_name -> google.protobuf.Duration
-	17, // 47: lkactor.v1.Silence.outages:type_name -> lkactor.v1.Event
-	21, // 48: lkactor.v1.Silence.lease_ttl:type_name -> google.protobuf.Duration
-	4,  // 49: lkactor.v1.Error.reason:type_name -> lkactor.v1.Reason
-	21, // 50: lkactor.v1.Error.retry_after:type_name -> google.protobuf.Duration
-	51, // [51:51] is the sub-list for method output_type
-	51, // [51:51] is the sub-list for method input_type
-	51, // [51:51] is the sub-list for extension type_name
-	51, // [51:51] is the sub-list for extension extendee
-	0,  // [0:51] is the sub-list for field type_name
+	21, // 21: lkactor.v1.Lock.resized_ago:type_name -> google.protobuf.Duration
+	7,  // 22: lkactor.v1.Interval.session:type_name -> lkactor.v1.SessionInfo
+	21, // 23: lkactor.v1.Interval.duration:type_name -> google.protobuf.Duration
+	21, // 24: lkactor.v1.Interval.ended_ago:type_name -> google.protobuf.Duration
+	3,  // 25: lkactor.v1.Interval.cause:type_name -> lkactor.v1.Cause
+	15, // 26: lkactor.v1.Interval.successor:type_name -> lkactor.v1.Successor
+	7,  // 27: lkactor.v1.Successor.session:type_name -> lkactor.v1.SessionInfo
+	7,  // 28: lkactor.v1.WaitEdge.waiter:type_name -> lkactor.v1.SessionInfo
+	7,  // 29: lkactor.v1.WaitEdge.blocker:type_name -> lkactor.v1.SessionInfo
+	2,  // 30: lkactor.v1.Event.type:type_name -> lkactor.v1.EventType
+	22, // 31: lkactor.v1.Event.time:type_name -> google.protobuf.Timestamp
+	7,  // 32: lkactor.v1.Event.session:type_name -> lkactor.v1.SessionInfo
+	0,  // 33: lkactor.v1.Event.mode:type_name -> lkactor.v1.Mode
+	3,  // 34: lkactor.v1.Event.cause:type_name -> lkactor.v1.Cause
+	16, // 35: lkactor.v1.Event.cycle:type_name -> lkactor.v1.WaitEdge
+	21, // 36: lkactor.v1.Event.outage:type_name -> google.protobuf.Duration
+	15, // 37: lkactor.v1.Event.successor:type_name -> lkactor.v1.Successor
+	17, // 38: lkactor.v1.Event.closed_by:type_name -> lkactor.v1.Event
+	22, // 39: lkactor.v1.Event.since:type_name -> google.protobuf.Timestamp
+	22, // 40: lkactor.v1.Event.until:type_name -> google.protobuf.Timestamp
+	18, // 41: lkactor.v1.Event.silence:type_name -> lkactor.v1.Silence
+	19, // 42: lkactor.v1.Event.error:type_name -> lkactor.v1.Error
+	17, // 43: lkactor.v1.Event.blocker:type_name -> lkactor.v1.Event
+	7,  // 44: lkactor.v1.Event.deadlocked:type_name -> lkactor.v1.SessionInfo
+	21, // 45: lkactor.v1.Silence.session_ttl:type_name -> google.protobuf.Duration
+	22, // 46: lkactor.v1.Silence.last_keepalive:type_name -> google.protobuf.Timestamp
+	21, // 47: lkactor.v1.Silence.length:type_name -> google.protobuf.Duration
+	17, // 48: lkactor.v1.Silence.outages:type_name -> lkactor.v1.Event
+	21, // 49: lkactor.v1.Silence.lease_ttl:type_name -> google.protobuf.Duration
+	4,  // 50: lkactor.v1.Error.reason:type_name -> lkactor.v1.Reason
+	21, // 51: lkactor.v1.Error.retry_after:type_name -> google.protobuf.Duration
+	52, // [52:52] is the sub-list for method output_type
+	52, // [52:52] is the sub-list for method input_type
+	52, // [52:52] is the sub-list for extension type_name
+	52, // [52:52] is the sub-list for extension extendee
+	0,  // [0:52] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_types_proto_init() }
@@ -2335,6 +2410,8 @@ func file_lkactor_v1_types_proto_init() {
 		return
 	}
 	file_lkactor_v1_types_proto_msgTypes[0].OneofWrappers = []any{}
+	file_lkactor_v1_types_proto_msgTypes[3].OneofWrappers = []any{}
+	file_lkactor_v1_types_proto_msgTypes[7].OneofWrappers = []any{}
 	file_lkactor_v1_types_proto_msgTypes[11].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

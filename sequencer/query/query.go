@@ -157,8 +157,14 @@ func (v *view) blockedBy(root machine.SessionInfo) (blocked []*pb.GetSessionResp
 func (v *view) listLocks(req *pb.ListLocksRequest) *pb.Response {
 	resp := &pb.ListLocksResponse{Revision: v.revision()}
 	page := wire.Page[*pb.Lock]{MaxItems: req.GetPageSize()}
+	names := v.state.Locks
+	if req.GetSized() {
+		names = v.state.SizedLocks
+	} else if req.GetContended() {
+		names = v.state.ContendedLocks
+	}
 	for _, prefix := range access.Visible(v.user, req.GetPrefix()) {
-		for name := range v.state.Locks(max(prefix, req.GetCursor()), req.GetContended()) {
+		for name := range names(max(prefix, req.GetCursor())) {
 			if !strings.HasPrefix(name, prefix) || resp.NextCursor != "" {
 				break
 			}
@@ -183,7 +189,8 @@ func (v *view) listLocks(req *pb.ListLocksRequest) *pb.Response {
 // lockMatches reports whether a lock passes the filters of req. It adds its work to the cost of the
 // query, which the caller must count against the page.
 func (v *view) lockMatches(req *pb.ListLocksRequest, name string) bool {
-	if !strings.Contains(name, req.GetContains()) {
+	l := v.state.Lock(name)
+	if !strings.Contains(name, req.GetContains()) || req.GetContended() && l.Waiters == 0 {
 		v.cost += wire.ExaminedItemBytes
 		return false
 	}
@@ -191,7 +198,6 @@ func (v *view) lockMatches(req *pb.ListLocksRequest, name string) bool {
 		return true
 	}
 
-	l := v.state.Lock(name)
 	d := v.describe(l, lockactor.Describe{MaxHolders: wire.MaxPageItems, MaxWaiters: wire.MaxPageItems})
 	v.cost += (len(d.Holders) + len(d.Waiters)) * wire.ExaminedItemBytes
 	onHost := func(e lease.Entry) bool { return e.Client.Metadata[pb.MetadataHost] == req.Host }

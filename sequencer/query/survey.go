@@ -43,7 +43,8 @@ func (v *view) getStats() *pb.Response {
 		totals := v.state.Totals()
 		resp.Totals = &pb.GetStatsResponse_Totals{
 			Sessions:       uint32(totals.Sessions),
-			HeldLocks:      uint32(totals.LocksInUse),
+			HeldLocks:      uint32(totals.HeldLocks),
+			PausedPools:    uint32(totals.PausedPools),
 			ContendedLocks: uint32(totals.ContendedLocks),
 			Waiters:        uint32(totals.Waiters),
 			LongestWait:    durationpb.New(0),
@@ -67,7 +68,7 @@ func (v *view) surveyOrigins(oldest []string) []string {
 	origins := slices.DeleteFunc(oldest, func(lock string) bool { return !v.sees(lock) })
 	limit := len(origins) + maxSurveyed + 1
 	for _, prefix := range access.Visible(v.user, "") {
-		for lock := range v.state.Locks(prefix, true) {
+		for lock := range v.state.ContendedLocks(prefix) {
 			if !strings.HasPrefix(lock, prefix) || len(origins) == limit {
 				break
 			}
@@ -77,8 +78,8 @@ func (v *view) surveyOrigins(oldest []string) []string {
 	return origins
 }
 
-// A survey finds the sessions and minimum holds that block others. It looks only at contended
-// locks, once each.
+// A survey finds the sessions, minimum holds and pauses that block others. It looks only at
+// contended locks, once each.
 type survey struct {
 	*view
 	queues       map[string]*queue // by lock
@@ -116,12 +117,12 @@ type queue struct {
 	upstream []*queue // those whose holders wait here
 }
 
-// A hold is a lease or minimum hold on a contended lock.
+// A hold is a lease, minimum hold or pause on a contended lock.
 type hold struct {
 	blocker *blocker
 	queue   *queue
-	lease   *lease.Entry
-	next    *queue // where the holder waits, or nil if it is a root or the survey stopped there
+	lease   *lease.Entry // empty for a pause
+	next    *queue       // where the holder waits, or nil if it is a root or the survey stopped there
 }
 
 // preference is 0 for the blocker's oldest hold, and 1 for its others.
@@ -132,10 +133,10 @@ func (h hold) preference() int {
 	return 1
 }
 
-// A blocker is a session or a minimum hold.
+// A blocker is a session, a minimum hold or a pause.
 type blocker struct {
-	client  machine.SessionInfo // zero for a minimum hold
-	minHold *lease.Entry        // nil for a session
+	client  machine.SessionInfo // zero unless it is a session
+	minHold *lease.Entry        // nil unless it is a minimum hold
 	root    bool                // it is not waiting for a lock that the user may see
 	waiters int                 // direct waiters only
 	since   lease.Instant       // when the earliest direct waiter began to wait
@@ -158,26 +159,42 @@ func (s *survey) visit(lock string) *queue {
 	l := s.state.Lock(lock)
 	d := s.describeWithoutCircular(l, wire.MaxSummaryItems)
 	s.examined += 1 + len(d.Holders)
-	isRoot := func(holder lease.Entry) bool { return s.blockerOf(holder.Client).root }
-	limit := min(maxExtraHolders-s.extraHolders, l.Holders)
-	if limit > len(d.Holders) && !slices.ContainsFunc(d.Holders, isRoot) {
-		// The first holders are all waiting, so the one that is stuck may be further down.
-		d = s.describeWithoutCircular(l, limit)
-		s.examined += len(d.Holders)
-		s.extraHolders += len(d.Holders)
-	}
-
 	head := &d.Waiters[0]
 	q := &queue{lock: l, behind: backlog{since: head.Since, chainLength: 1, chainStart: head.Client}}
-	if d.MinHold != nil {
+	switch {
+	case l.Size.Pauses(&head.Options):
+		// The queue would not move if every holder left, so none of them is a blocker.
+		b := newBlocker()
+		b.root = true
+		q.holds = append(q.holds, b.credit(q, new(lease.Entry)))
+	case d.MinHold != nil:
 		// A minimum hold ends the chain. It expires at its deadline, even if its session is now
 		// waiting for another lock.
 		b := newBlocker()
 		b.minHold = d.MinHold
 		b.root = true
 		q.holds = append(q.holds, b.credit(q, d.MinHold))
+	default:
+		s.visitHolders(q, d.Holders)
 	}
-	for _, holder := range d.Holders {
+	s.queues[lock] = q
+	s.order = append(s.order, q)
+	return q
+}
+
+// visitHolders is the part of visit for a lock whose queue depends on its holders, of which the
+// first are given.
+func (s *survey) visitHolders(q *queue, holders []lease.Entry) {
+	isRoot := func(holder lease.Entry) bool { return s.blockerOf(holder.Client).root }
+	limit := min(maxExtraHolders-s.extraHolders, q.lock.Holders)
+	if limit > len(holders) && !slices.ContainsFunc(holders, isRoot) {
+		// The first holders are all waiting, so the one that is stuck may be further down.
+		holders = s.describeWithoutCircular(q.lock, limit).Holders
+		s.examined += len(holders)
+		s.extraHolders += len(holders)
+	}
+
+	for _, holder := range holders {
 		b := s.blockerOf(holder.Client)
 		h := b.credit(q, &holder)
 		if !b.root {
@@ -185,9 +202,6 @@ func (s *survey) visit(lock string) *queue {
 		}
 		q.holds = append(q.holds, h)
 	}
-	s.queues[lock] = q
-	s.order = append(s.order, q)
-	return q
 }
 
 // describeWithoutCircular returns the first waiter of a lock, and up to limit of the holders that
@@ -292,8 +306,9 @@ func (s *survey) root(h hold) *pb.GetStatsResponse_Blocker {
 		LongestWaitBehind: s.Since(b.behind.since),
 		ChainLength:       uint32(b.behind.chainLength),
 		ChainStart:        wire.Session(b.behind.chainStart),
+		Size:              wire.Size(h.queue.lock.Size),
 	}
-	if b.minHold == nil {
+	if b.client.Client != nil {
 		out.Holder = s.Holder(h.lease)
 		out.WaitingFor = s.waitingFor(b.client)
 	}

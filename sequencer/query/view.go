@@ -42,14 +42,17 @@ func (v *view) describe(l machine.LockInfo, query lockactor.Describe) *lockactor
 
 // mayHaveCircular reports whether a lock can have circular holders: its first waiter must not need
 // all of them to leave (N11). The description must include that waiter.
-func mayHaveCircular(d *lockactor.Description) bool {
-	return len(d.Waiters) > 0 && d.Waiters[0].Limit > 1
+func mayHaveCircular(l machine.LockInfo, d *lockactor.Description) bool {
+	if len(d.Waiters) == 0 || d.Waiters[0].Limit == 0 {
+		return false
+	}
+	return l.Size.Limit(d.Waiters[0].Limit) != 1
 }
 
 // circularHolders returns the circular holders of a lock, which must be reachable from v.origins.
 // The first call that needs them searches the wait-for graph, and adds the cost.
-func (v *view) circularHolders(lock string, d *lockactor.Description) map[*lease.ClientInfo]bool {
-	if !mayHaveCircular(d) {
+func (v *view) circularHolders(l machine.LockInfo, d *lockactor.Description) map[*lease.ClientInfo]bool {
+	if !mayHaveCircular(l, d) {
 		return nil
 	}
 	if v.circular == nil {
@@ -57,7 +60,7 @@ func (v *view) circularHolders(lock string, d *lockactor.Description) map[*lease
 		v.circular, edges = v.state.Circular(v.origins)
 		v.cost += edges * edgeBytes
 	}
-	return v.circular[lock]
+	return v.circular[l.Name]
 }
 
 // describeBlockers is like describe, but if not all holders fit, it leaves out circular ones first,
@@ -66,7 +69,7 @@ func (v *view) describeBlockers(
 	l machine.LockInfo, query lockactor.Describe,
 ) (*lockactor.Description, map[*lease.ClientInfo]bool) {
 	d := v.describe(l, query)
-	circular := v.circularHolders(l.Name, d)
+	circular := v.circularHolders(l, d)
 	if len(circular) == 0 || l.Holders <= query.MaxHolders {
 		return d, circular
 	}
@@ -143,9 +146,12 @@ func (v *view) describedLock(l machine.LockInfo, d *lockactor.Description) *pb.L
 		WaiterCount: uint32(l.Waiters),
 		MinHold:     v.MinHold(d.MinHold),
 		LastToken:   int64(l.LastToken),
+		Limit:       l.Limit,
+		Size:        wire.Size(l.Size),
 	}
-	if len(d.Holders) > 0 {
-		out.Limit = d.Holders[0].Limit
+	if l.Size != nil {
+		out.ResizedBy = l.Size.User
+		out.ResizedAgo = v.Since(l.Size.Since)
 	}
 	return out
 }
@@ -188,7 +194,13 @@ func (v *view) requested(c machine.SessionInfo) []*pb.RequestedLock {
 		case claim.Lock != c.Waiting && v.state.IsFree(claim, last.Number):
 			state = pb.RequestedLock_STATE_FREE
 		}
-		out = append(out, &pb.RequestedLock{Lock: claim.Lock, Mode: wire.Mode(claim.Mode), Limit: claim.Limit, State: state})
+		out = append(out, &pb.RequestedLock{
+			Lock:  claim.Lock,
+			Mode:  wire.Mode(claim.Mode),
+			Limit: claim.Limit,
+			State: state,
+			Size:  wire.Size(v.state.Lock(claim.Lock).Size),
+		})
 	}
 	return out
 }

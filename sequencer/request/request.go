@@ -30,9 +30,10 @@ const (
 	Reserved
 	// Store marks a request that changes the store, and may be large.
 	Store
-	// NotIdempotent marks a request that must not be retried after an unknown outcome (N12).
+	// NotIdempotent marks a request that must not be retried after an unknown outcome, because a late
+	// copy could undo a later request (N12, N16).
 	NotIdempotent
-	// Audited marks a request that takes a lease away from another session (N9).
+	// Audited marks a request that intervenes in the jobs of other users (N9, N16).
 	Audited
 	// DescribesState marks a command whose response can be much larger than the request.
 	DescribesState
@@ -79,6 +80,7 @@ var kinds = index(
 
 	row[*pb.RevokeRequest](admin, itsLock, Audited, validateRevoke),
 	row[*pb.RevokeSessionRequest](admin, allLocks, Audited|DescribesState|ChangesLeases, checkSessionID),
+	row[*pb.ResizeRequest](admin, itsLock, Audited|NotIdempotent, checkLock),
 
 	row[*pb.GetLockRequest](viewer, itsLock, Query|Large, checkLock),
 	row[*pb.GetSessionRequest](viewer, anyPrefix, Query|Large, checkSessionID),

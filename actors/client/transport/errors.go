@@ -16,6 +16,7 @@ var (
 	ErrLeaseLost        = errors.New("lease lost")
 	ErrPermissionDenied = errors.New("permission denied")
 	ErrLimitExceeded    = errors.New("limit exceeded")
+	ErrNotPool          = errors.New("not a pool")
 	ErrStopped          = errors.New("engine stopped")
 	ErrClosed           = errors.New("session or client closed")
 	ErrOutcomeUnknown   = lease.ErrOutcomeUnknown
@@ -31,6 +32,7 @@ var sentinels = map[pb.Reason]error{
 	pb.Reason_REASON_LIMIT_EXCEEDED:    ErrLimitExceeded,
 	pb.Reason_REASON_OUTCOME_UNKNOWN:   ErrOutcomeUnknown,
 	pb.Reason_REASON_STOPPED:           ErrStopped,
+	pb.Reason_REASON_NOT_A_POOL:        ErrNotPool,
 }
 
 // A rejectedError makes an error from the service match the sentinel for its reason.

@@ -53,6 +53,9 @@ func (q *Queue) stateCost(call *Call, acquired map[string]bool) int {
 		return max(session.LastClaims+q.pendingClaims[req.GetCancelAcquire().SessionId]-1, 0)
 	case req.GetMarkDone() != nil:
 		return q.valuesCost(req.GetMarkDone().Lock)
+	case req.GetResize() != nil:
+		// It may grant or abort all waiters, and searches the graph for a deadlock.
+		return q.machine.Lock(req.GetResize().Lock).Waiters + 2*q.machine.Stats().GraphHolders/cycleEdgesPerUnit
 	case request.Is(req, request.ListsLeases):
 		return q.numLeases(request.SessionID(req)) / leasesPerUnit
 	case request.Is(req, request.ChangesLeases):

@@ -74,6 +74,14 @@ func Slot(e *lease.Entry) *uint32 {
 	return new(e.Slot)
 }
 
+// Size returns the slots of a stored size, or nil if there is none.
+func Size(s *lease.Size) *uint32 {
+	if s == nil {
+		return nil
+	}
+	return new(s.Slots)
+}
+
 // Cycle converts the cycle of a deadlock.
 func Cycle(cycle []lease.Wait) []*pb.WaitEdge {
 	var out []*pb.WaitEdge
@@ -87,6 +95,20 @@ func Cycle(cycle []lease.Wait) []*pb.WaitEdge {
 		})
 	}
 	return out
+}
+
+// RedactDeadlock hides the parts of a deadlock's event that concern locks that the user may not see.
+// It leaves other events as they are.
+func RedactDeadlock(e *pb.Event, user *access.User) {
+	RedactCycle(e.Cycle, user)
+	if e.ClosedBy == nil || user.Has(access.RoleViewer, e.ClosedBy.Lock) {
+		return
+	}
+	hidden := &pb.Event{Type: e.ClosedBy.Type, Lock: access.Redacted}
+	if e.ClosedBy.Session != nil {
+		hidden.Session = &pb.SessionInfo{Name: access.Redacted}
+	}
+	e.ClosedBy = hidden
 }
 
 // RedactCycle hides the edges of a cycle whose locks the user may not see.
@@ -130,8 +152,12 @@ func Event(e *lease.Event, revision uint64, epoch *time.Time) *pb.Event {
 		out.Key = d.Key
 		out.AcceptedToken = int64(d.Accepted)
 		out.Successor = Successor(d.Successor)
+		out.Size = Size(d.Size)
 		if d.Deadlock != nil {
 			out.Cycle = Cycle(d.Deadlock.Through)
+			if d.Deadlock.Resize != nil {
+				out.ClosedBy = Event(d.Deadlock.Resize, 0, nil)
+			}
 		}
 	}
 	return out

@@ -38,6 +38,8 @@ const (
 	// AdminServiceRevokeSessionProcedure is the fully-qualified name of the AdminService's
 	// RevokeSession RPC.
 	AdminServiceRevokeSessionProcedure = "/lkactor.v1.AdminService/RevokeSession"
+	// AdminServiceResizeProcedure is the fully-qualified name of the AdminService's Resize RPC.
+	AdminServiceResizeProcedure = "/lkactor.v1.AdminService/Resize"
 	// AdminServiceBackupProcedure is the fully-qualified name of the AdminService's Backup RPC.
 	AdminServiceBackupProcedure = "/lkactor.v1.AdminService/Backup"
 	// AdminServiceReadHistoryProcedure is the fully-qualified name of the AdminService's ReadHistory
@@ -65,6 +67,9 @@ type AdminServiceClient interface {
 	Revoke(context.Context, *pb.RevokeRequest) (*pb.RevokeResponse, error)
 	// RevokeSession cancels a session's queued request and revokes all its leases (N9).
 	RevokeSession(context.Context, *pb.RevokeSessionRequest) (*pb.RevokeSessionResponse, error)
+	// Resize stores or removes the size of a pool, which replaces the limit that its jobs name. Do not
+	// retry it after an unknown outcome: a late copy could undo a later change (N16).
+	Resize(context.Context, *pb.ResizeRequest) (*pb.ResizeResponse, error)
 	// Backup streams the leader's state in the format that "lkactor restore" reads. The backup is
 	// complete only if the stream ends without an error.
 	Backup(context.Context, *pb.BackupRequest) (*connect.ServerStreamForClient[pb.BackupResponse], error)
@@ -105,6 +110,12 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			httpClient,
 			baseURL+AdminServiceRevokeSessionProcedure,
 			connect.WithSchema(adminServiceMethods.ByName("RevokeSession")),
+			connect.WithClientOptions(opts...),
+		),
+		resize: connect.NewClient[pb.ResizeRequest, pb.ResizeResponse](
+			httpClient,
+			baseURL+AdminServiceResizeProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("Resize")),
 			connect.WithClientOptions(opts...),
 		),
 		backup: connect.NewClient[pb.BackupRequest, pb.BackupResponse](
@@ -156,6 +167,7 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 type adminServiceClient struct {
 	revoke           *connect.Client[pb.RevokeRequest, pb.RevokeResponse]
 	revokeSession    *connect.Client[pb.RevokeSessionRequest, pb.RevokeSessionResponse]
+	resize           *connect.Client[pb.ResizeRequest, pb.ResizeResponse]
 	backup           *connect.Client[pb.BackupRequest, pb.BackupResponse]
 	readHistory      *connect.Client[pb.ReadHistoryRequest, pb.ReadHistoryResponse]
 	getClusterStatus *connect.Client[pb.GetClusterStatusRequest, pb.GetClusterStatusResponse]
@@ -177,6 +189,15 @@ func (c *adminServiceClient) Revoke(ctx context.Context, req *pb.RevokeRequest) 
 // RevokeSession calls lkactor.v1.AdminService.RevokeSession.
 func (c *adminServiceClient) RevokeSession(ctx context.Context, req *pb.RevokeSessionRequest) (*pb.RevokeSessionResponse, error) {
 	response, err := c.revokeSession.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// Resize calls lkactor.v1.AdminService.Resize.
+func (c *adminServiceClient) Resize(ctx context.Context, req *pb.ResizeRequest) (*pb.ResizeResponse, error) {
+	response, err := c.resize.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -244,6 +265,9 @@ type AdminServiceHandler interface {
 	Revoke(context.Context, *pb.RevokeRequest) (*pb.RevokeResponse, error)
 	// RevokeSession cancels a session's queued request and revokes all its leases (N9).
 	RevokeSession(context.Context, *pb.RevokeSessionRequest) (*pb.RevokeSessionResponse, error)
+	// Resize stores or removes the size of a pool, which replaces the limit that its jobs name. Do not
+	// retry it after an unknown outcome: a late copy could undo a later change (N16).
+	Resize(context.Context, *pb.ResizeRequest) (*pb.ResizeResponse, error)
 	// Backup streams the leader's state in the format that "lkactor restore" reads. The backup is
 	// complete only if the stream ends without an error.
 	Backup(context.Context, *pb.BackupRequest, *connect.ServerStream[pb.BackupResponse]) error
@@ -280,6 +304,12 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		AdminServiceRevokeSessionProcedure,
 		svc.RevokeSession,
 		connect.WithSchema(adminServiceMethods.ByName("RevokeSession")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceResizeHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceResizeProcedure,
+		svc.Resize,
+		connect.WithSchema(adminServiceMethods.ByName("Resize")),
 		connect.WithHandlerOptions(opts...),
 	)
 	adminServiceBackupHandler := connect.NewServerStreamHandlerSimple(
@@ -330,6 +360,8 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceRevokeHandler.ServeHTTP(w, r)
 		case AdminServiceRevokeSessionProcedure:
 			adminServiceRevokeSessionHandler.ServeHTTP(w, r)
+		case AdminServiceResizeProcedure:
+			adminServiceResizeHandler.ServeHTTP(w, r)
 		case AdminServiceBackupProcedure:
 			adminServiceBackupHandler.ServeHTTP(w, r)
 		case AdminServiceReadHistoryProcedure:
@@ -359,6 +391,10 @@ func (UnimplementedAdminServiceHandler) Revoke(context.Context, *pb.RevokeReques
 
 func (UnimplementedAdminServiceHandler) RevokeSession(context.Context, *pb.RevokeSessionRequest) (*pb.RevokeSessionResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("lkactor.v1.AdminService.RevokeSession is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) Resize(context.Context, *pb.ResizeRequest) (*pb.ResizeResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("lkactor.v1.AdminService.Resize is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) Backup(context.Context, *pb.BackupRequest, *connect.ServerStream[pb.BackupResponse]) error {

@@ -113,7 +113,7 @@ type LockServiceClient interface {
 	GetLock(context.Context, *pb.GetLockRequest) (*pb.GetLockResponse, error)
 	// GetSession describes a session.
 	GetSession(context.Context, *pb.GetSessionRequest) (*pb.GetSessionResponse, error)
-	// ListLocks returns the locks that have a holder, waiter or minimum hold, in name order.
+	// ListLocks returns the locks that have a holder, waiter, minimum hold or size, in name order.
 	ListLocks(context.Context, *pb.ListLocksRequest) (*pb.ListLocksResponse, error)
 	// ListSessions returns the open sessions, ordered by name and then by age. A user without a role
 	// on the empty prefix gets only their own.
@@ -527,7 +527,7 @@ type LockServiceHandler interface {
 	GetLock(context.Context, *pb.GetLockRequest) (*pb.GetLockResponse, error)
 	// GetSession describes a session.
 	GetSession(context.Context, *pb.GetSessionRequest) (*pb.GetSessionResponse, error)
-	// ListLocks returns the locks that have a holder, waiter or minimum hold, in name order.
+	// ListLocks returns the locks that have a holder, waiter, minimum hold or size, in name order.
 	ListLocks(context.Context, *pb.ListLocksRequest) (*pb.ListLocksResponse, error)
 	// ListSessions returns the open sessions, ordered by name and then by age. A user without a role
 	// on the empty prefix gets only their own.
