@@ -144,6 +144,56 @@ func TestReplacedAndSkippedRequestsDoNotDistortMetrics(t *testing.T) {
 	})
 }
 
+func TestResizeIsLoggedAndMeasured(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		reader := metric.NewManualReader()
+		var log strings.Builder
+		engine, c := start(t, actors.Config{
+			Logger: slog.New(slog.NewTextHandler(&log, nil)),
+			Meter:  metric.NewMeterProvider(metric.WithReader(reader)).Meter("test"),
+		})
+		resize := func(pool string, size *uint32) {
+			req := &pb.Request{Op: &pb.Request_Resize{Resize: &pb.ResizeRequest{Lock: pool, Size: size}}}
+			must(engine.Transport().RoundTrip(ctx, req))
+		}
+		// Both pools have a cycle, which is no deadlock as long as their second holder can finish.
+		for _, pool := range []string{"P", "Q"} {
+			must(must(c.NewSession(ctx, "running")).Acquire(ctx, pool, client.Limit(2)))
+			holder := must(c.NewSession(ctx, "holder"))
+			waiter := must(c.NewSession(ctx, "waiter"))
+			must(holder.Acquire(ctx, pool, client.Limit(2)))
+			must(waiter.Acquire(ctx, pool+"/table"))
+			go holder.Acquire(ctx, pool+"/table")
+			go waiter.Acquire(ctx, pool, client.Limit(2))
+		}
+		synctest.Wait()
+		resize("P", new(uint32(1)))
+		resize("Q", new(uint32(1)))
+		resize("P", nil)
+		resize("Q", new(uint32(0)))
+
+		got := collect(t, reader)
+		for name, want := range map[string]float64{"deadlocks": 2, "paused_pools": 1} {
+			if got["lkactor."+name] != want {
+				t.Errorf("lkactor.%s = %v, want %v", name, got["lkactor."+name], want)
+			}
+		}
+		if err := engine.Stop(ctx); err != nil {
+			t.Fatal(err)
+		}
+		for _, want := range []string{
+			`"set the size of a pool" lock=Q size=0 by=`,
+			`"removed the size of a pool" lock=P by=`,
+			`resized_pool=P by="" session=waiter`,
+		} {
+			if !strings.Contains(log.String(), want) {
+				t.Errorf("the log does not contain %s:\n%s", want, &log)
+			}
+		}
+	})
+}
+
 func TestLoggerAndMeter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()

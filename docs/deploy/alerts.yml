@@ -52,6 +52,12 @@ groups:
         annotations:
           summary: "A job was skipped because its lock had been held for {{ $value | humanizeDuration }}. Run 'lkactor why'."
           runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#jobsareskipped
+      - alert: PoolIsPaused
+        expr: max(lkactor_paused_pools) > 0
+        for: 1h # raise it if planned pauses last longer
+        annotations:
+          summary: "Pools have been paused for an hour. Run 'lkactor pool list' to see who paused them."
+          runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#poolispaused
       - alert: LeasesExpiring
         expr: sum(increase(lkactor_expiries_total[15m])) > 5
         annotations:

@@ -230,3 +230,26 @@ func TestN15_SetHasOneWait(t *testing.T) {
 		t.Errorf("got the problems %v and the waits %v, want none", problems, f.feed.timelines.joined)
 	}
 }
+
+func TestN16_DeadlockNamesItsResize(t *testing.T) {
+	f := newFleet(t)
+	f.AcquireSlot("running", "pool", 2)
+	f.Acquire("older", "team/T")
+	f.AcquireSlot("victim", "pool", 2)
+	f.AcquireSlot("older", "pool", 2)
+	f.Acquire("victim", "team/T")
+	resize := &pb.Request{Op: &pb.Request_Resize{Resize: &pb.ResizeRequest{Lock: "pool", Size: new(uint32(1))}}}
+	f.Apply(&pb.Command{User: "ops", Kind: &pb.Command_Request{Request: resize}})
+
+	team := &access.User{Name: "team", Roles: map[string]access.Role{"team/": access.RoleViewer}}
+	for user, want := range map[*access.User]*pb.Event{
+		access.Local(): {Type: pb.EventType_EVENT_TYPE_SIZE_SET, Lock: "pool", Size: new(uint32(1)), User: "ops"},
+		team:           {Type: pb.EventType_EVENT_TYPE_SIZE_SET, Lock: access.Redacted},
+	} {
+		resp, _ := f.feed.ListProblems(new(pb.ListProblemsRequest), f.Now(), user)
+		deadlocks := resp.GetListProblems().Deadlocks
+		if len(deadlocks) != 1 || !proto.Equal(deadlocks[0].ClosedBy, want) {
+			t.Errorf("user %q got %v, want a deadlock that was closed by %v", user.Name, deadlocks, want)
+		}
+	}
+}

@@ -35,6 +35,7 @@ func TestRestoreRejectsInconsistentSnapshots(t *testing.T) {
 		`"x": not found`:                  func() { l.Entries[0].SessionId = "x" },
 		"an option or time":               func() { l.Entries[1].Options.Ttl = -1 },
 		"time is out of range":            func() { l.Entries[0].Since = -1 },
+		"the time of its size":            func() { l.Size = &pb.LockState_Size{Since: 1} },
 		"should have been granted":        func() { l.Entries = l.Entries[1:] },
 		"do not match": func() {
 			engine.SessionCount++

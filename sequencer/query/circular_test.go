@@ -83,3 +83,21 @@ func TestQueryPaysForItsSearchOfTheGraph(t *testing.T) {
 		t.Errorf("a wait chain through %d holders costs %d, want at least %d", n, cost, n*edgeBytes)
 	}
 }
+
+// A pool whose jobs name the limit 1 has circular holders once its size is higher, or 0.
+func TestN16_SizeDecidesWhetherHoldersCanBeCircular(t *testing.T) {
+	f := machinetest.NewFleet(t)
+	f.Resize("pool", 2)
+	f.Acquire("writer", "T")
+	f.AcquireSlot("job", "pool", 1)
+	f.Acquire("job", "T")
+	f.AcquireSlot("running", "pool", 1)
+	f.AcquireSlot("writer", "pool", 1)
+	for _, size := range []int{2, 0} {
+		f.Resize("pool", size)
+		machinetest.WantLines(t, waitChain(f, "writer", access.Local()), describeLink, "writer pool: job(circular) running")
+		if stats := statsOf(f, access.Local()); len(stats.Roots) != 1 || stats.Truncated {
+			t.Errorf("size %d: got %v, want one root", size, stats)
+		}
+	}
+}

@@ -258,3 +258,37 @@ func TestN15_StatsCountWholeWaitsAfterRestore(t *testing.T) {
 	describe := func(b *pb.GetStatsResponse_Blocker) string { return b.Lock + " " + b.LongestWait.AsDuration().String() }
 	machinetest.WantLines(t, statsOf(f, access.Local()).Roots, describe, "b 6s", "c 1s")
 }
+
+func TestN16_PauseIsARootBlocker(t *testing.T) {
+	f := machinetest.NewFleet(t)
+	f.AcquireSlot("holder", "pool", 1)
+	f.Acquire("job", "table")
+	f.AcquireSlot("job", "pool", 1)
+	f.Acquire("next", "table")
+	f.Resize("pool", 1)
+	f.Resize("idle", 0)
+	describe := func(b *pb.GetStatsResponse_Blocker) string {
+		return fmt.Sprintf("%s size=%d blocked=%d", describeBlocker(b), *b.Size, b.Blocked)
+	}
+	machinetest.WantLines(t, statsOf(f, access.Local()).Roots, describe,
+		"holder holds=pool waiters=1 wait=0s awaits= chain=2,next size=1 blocked=2")
+
+	f.Resize("pool", 0)
+	const pause = " holds=pool waiters=1 wait=0s awaits= chain=2,next size=0 blocked=2"
+	machinetest.WantLines(t, statsOf(f, access.Local()).Roots, describe, pause)
+	f.Close("holder")
+	stats := statsOf(f, access.Local())
+	machinetest.WantLines(t, stats.Roots, describe, pause)
+	if stats.Totals.HeldLocks != 1 || stats.Totals.PausedPools != 2 {
+		t.Errorf("got totals %v, want 1 held lock and 2 paused pools", stats.Totals)
+	}
+}
+
+func TestN16_PauseDoesNotBlockAnExclusiveRequest(t *testing.T) {
+	f := machinetest.NewFleet(t)
+	f.AcquireSlot("holder", "pool", 2)
+	f.Resize("pool", 0)
+	f.Acquire("maintenance", "pool")
+	machinetest.WantLines(t, statsOf(f, access.Local()).Roots, describeBlocker,
+		"holder holds=pool waiters=1 wait=0s awaits= chain=1,maintenance")
+}

@@ -334,3 +334,11 @@ func TestSetPaysForADeadlockSearch(t *testing.T) {
 		t.Errorf("a set costs %d in a small graph, and %d in a large one", small, large)
 	}
 }
+
+func TestResizeIsPricedByItsWaiters(t *testing.T) {
+	h := newHarness(t, access.Quota{})
+	h.fleet.Queue("pool", maxLaneCost)
+	if got := h.stateCost(h.add("", `resize{lock:"pool" size:1000}`), nil); got < maxLaneCost {
+		t.Errorf("a resize costs %d, want a whole share", got)
+	}
+}

@@ -88,6 +88,22 @@ func (f *Fleet) Request(req *pb.AcquireRequest) *pb.AcquireResponse {
 	return resp.GetAcquire()
 }
 
+// NoSize makes [Fleet.Resize] remove a size.
+const NoSize = -1
+
+// Resize stores the size of a pool.
+func (f *Fleet) Resize(lock string, size int) *pb.ResizeResponse {
+	req := &pb.ResizeRequest{Lock: lock}
+	if size != NoSize {
+		req.Size = new(uint32(size))
+	}
+	resp := f.Send(&pb.Request{Op: &pb.Request_Resize{Resize: req}})
+	if err := resp.GetError(); err != nil {
+		f.t.Fatal(err)
+	}
+	return resp.GetResize()
+}
+
 // Write writes a value with the given token.
 func (f *Fleet) Write(lock string, token int64) {
 	req := &pb.WriteRequest{Lock: lock, Key: "k", Value: "v", Token: token}

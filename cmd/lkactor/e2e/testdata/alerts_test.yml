@@ -180,3 +180,16 @@ tests:
           - exp_annotations:
               summary: "A job was skipped because its lock had been held for 2h 0m 0s. Run 'lkactor why'."
               runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#jobsareskipped
+  - name: a short pause is intended, and a long one may have been forgotten
+    interval: 1m
+    input_series:
+      - {series: 'lkactor_paused_pools{instance="a"}', values: 1x49 0x9 1x70}
+      - {series: 'lkactor_paused_pools{instance="b"}', values: 1x49 0x9 1x70}
+    alert_rule_test:
+      - {alertname: PoolIsPaused, eval_time: 119m}
+      - alertname: PoolIsPaused
+        eval_time: 120m
+        exp_alerts:
+          - exp_annotations:
+              summary: "Pools have been paused for an hour. Run 'lkactor pool list' to see who paused them."
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#poolispaused

@@ -1,0 +1,100 @@
+package client_test
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// There are more jobs than the client sends at once, so a raise must also reach those it holds back.
+func TestPoolIsResizedWhileItsJobsRun(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		var running atomic.Int64
+		var jobs sync.WaitGroup
+		for range 3000 {
+			jobs.Go(func() {
+				check(t, c.WithLock(t.Context(), "pool", func(context.Context, *client.Lease) error {
+					running.Add(1)
+					defer running.Add(-1)
+					time.Sleep(time.Second)
+					return nil
+				}, client.Limit(4)))
+			})
+		}
+		time.Sleep(time.Second / 2)
+		for _, size := range []int{1, 0, 8, 500} {
+			result, err := c.SetPoolSize(t.Context(), "pool", size, false)
+			check(t, err)
+			wantEqual(t, "the jobs' limit", result.Limit, 4)
+			time.Sleep(1300 * time.Millisecond)
+			synctest.Wait()
+			wantEqual(t, "running jobs", running.Load(), int64(size))
+		}
+		jobs.Wait()
+
+		result, err := c.UnsetPoolSize(t.Context(), "pool")
+		check(t, err)
+		wantEqual(t, "previous size", result.GetPreviousSize(), 500)
+	})
+}
+
+func TestSetPoolSizeRefusesMistakes(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		ctx := t.Context()
+		s := open(t, c, "job")
+		acquire(t, s, "table")
+		check(t, acquire(t, s, "pool", client.Limit(4)).Release(ctx))
+		for _, lock := range []string{"typo", "table"} {
+			_, err := c.SetPoolSize(ctx, lock, 0, false)
+			wantError(t, err, client.ErrNotPool)
+			_, err = c.UnsetPoolSize(ctx, lock)
+			wantError(t, err, client.ErrNotPool)
+		}
+		_, err := c.SetPoolSize(ctx, "pool", -1, true)
+		wantError(t, err, client.ErrInvalidArgument)
+
+		_, err = c.SetPoolSize(ctx, "pool", 2, false) // it is idle, but known
+		check(t, err)
+		_, err = c.SetPoolSize(ctx, "new", 0, true)
+		check(t, err)
+		var pools []string
+		for pool, err := range c.ResizedPools(ctx, "") {
+			check(t, err)
+			pools = append(pools, fmt.Sprint(pool.Name, "=", pool.GetSize()))
+		}
+		wantEqual(t, "pools", fmt.Sprint(pools), "[new=0 pool=2]")
+	})
+}
+
+func TestRefusalNamesTheSize(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		s := open(t, c, "job")
+		_, err := c.SetPoolSize(t.Context(), "pool", 0, true)
+		check(t, err)
+		_, err = s.Acquire(timeout(t, time.Second), "pool", client.Limit(4))
+		wantError(t, err, client.ErrLocked)
+		wantMessage(t, err, "an admin has paused the pool$")
+
+		_, err = c.SetPoolSize(t.Context(), "pool", 1, false)
+		check(t, err)
+		acquire(t, open(t, c, "holder"), "pool", client.Limit(4))
+		_, err = s.Acquire(t.Context(), "pool", client.Limit(4), client.NoWait())
+		wantMessage(t, err, `held by "holder".*, an admin has set the pool's size to 1$`)
+	})
+}
+
+func TestResizeIsNotRetriedAfterAnUnknownOutcome(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
+		spy.next("resize", refuse(pb.Reason_REASON_OUTCOME_UNKNOWN))
+		_, err := spy.client.SetPoolSize(t.Context(), "pool", 0, true)
+		wantError(t, err, client.ErrOutcomeUnknown)
+	})
+}
