@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/actors/client/transport"
+	"github.com/leasekeeper/lkactor/actors/internal/backlog"
 	"github.com/leasekeeper/lkactor/actors/internal/timing"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -60,7 +61,7 @@ type acquisition struct {
 	claims []Claim // at least one, in name order
 	wait   *wait
 	// onQueue, if not nil, is called whenever a poll finds the request in a queue.
-	onQueue func(lock string)
+	onQueue func(backlog.Obstacle)
 	// prompt makes the first poll return at once, so that onQueue is called without delay.
 	prompt bool
 
@@ -120,7 +121,7 @@ func (a *acquisition) queued(resp *pb.AcquireResponse) {
 		a.queuedAt = lock
 	}
 	if a.onQueue != nil {
-		a.onQueue(a.queuedAt)
+		a.onQueue(a.wait.obstacleAt(a.queuedAt, resp))
 	}
 	a.wait.queued(a.claim(a.queuedAt), resp)
 }

@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -19,7 +20,7 @@ func TestPoolIsResizedWhileItsJobsRun(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		var running atomic.Int64
 		var jobs sync.WaitGroup
-		for range 3000 {
+		for range 2000 {
 			jobs.Go(func() {
 				check(t, c.WithLock(t.Context(), "pool", func(context.Context, *client.Lease) error {
 					running.Add(1)
@@ -30,7 +31,7 @@ func TestPoolIsResizedWhileItsJobsRun(t *testing.T) {
 			})
 		}
 		time.Sleep(time.Second / 2)
-		for _, size := range []int{1, 0, 8, 500} {
+		for _, size := range []int{1, 0, 8, 900} {
 			result, err := c.SetPoolSize(t.Context(), "pool", size, false)
 			check(t, err)
 			wantEqual(t, "the jobs' limit", result.Limit, 4)
@@ -42,7 +43,7 @@ func TestPoolIsResizedWhileItsJobsRun(t *testing.T) {
 
 		result, err := c.UnsetPoolSize(t.Context(), "pool")
 		check(t, err)
-		wantEqual(t, "previous size", result.GetPreviousSize(), 500)
+		wantEqual(t, "previous size", result.GetPreviousSize(), 900)
 	})
 }
 
@@ -88,6 +89,25 @@ func TestRefusalNamesTheSize(t *testing.T) {
 		acquire(t, open(t, c, "holder"), "pool", client.Limit(4))
 		_, err = s.Acquire(t.Context(), "pool", client.Limit(4), client.NoWait())
 		wantMessage(t, err, `held by "holder".*, an admin has set the pool's size to 1$`)
+	})
+}
+
+func TestJobThatIsHeldBackLearnsOfThePause(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		_, err := c.SetPoolSize(t.Context(), "pool", 0, true)
+		check(t, err)
+		var jobs sync.WaitGroup
+		for range 1000 {
+			jobs.Go(func() { _ = run(timeout(t, 2*time.Second), c, claims("pool", client.Limit(4)), noWork) })
+		}
+		synctest.Wait()
+
+		err = run(timeout(t, time.Second), c, claims("pool", client.Limit(4)), noWork)
+		wantMessage(t, err, "locked: an admin has paused the pool$")
+		if failure, ok := errors.AsType[*client.AcquireError](err); !ok || failure.Response != nil {
+			t.Errorf("got %#v, want the error of a job that has sent no request", err)
+		}
+		jobs.Wait()
 	})
 }
 

@@ -240,8 +240,7 @@ func (r *runner) attempt(ctx, waitCtx context.Context, w *wait) (*Group, error) 
 // acquire adds the job's locks to the empty group g, with one request (N15).
 func (r *runner) acquire(ctx context.Context, g *Group, w *wait) error {
 	if len(r.job.Locks) > 0 {
-		queued := func(lock string) { r.place.Queued(lock, w.currentUntil()) }
-		a := &acquisition{claims: r.job.Locks, wait: w, onQueue: queued, prompt: r.place.Sending()}
+		a := &acquisition{claims: r.job.Locks, wait: w, onQueue: r.place.Queued, prompt: r.place.Sending()}
 		_, err := g.acquire(ctx, a)
 		if failure, ok := errors.AsType[*AcquireError](err); ok && failure.Response != nil {
 			r.place.Declined()

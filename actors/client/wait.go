@@ -50,9 +50,19 @@ func (w *wait) limit(timeout time.Duration, hasOnWait bool) time.Duration {
 // currentUntil returns until when a response that arrives now counts as current.
 func (w *wait) currentUntil() time.Time { return time.Now().Add(w.maxSilence) }
 
+// obstacleAt describes a lock that a response, which arrives now, reports as unavailable. The
+// response may be nil.
+func (w *wait) obstacleAt(lock string, resp *pb.AcquireResponse) backlog.Obstacle {
+	o := backlog.Obstacle{Lock: lock, Until: w.currentUntil()}
+	if resp != nil {
+		o.Size = resp.Size
+	}
+	return o
+}
+
 // busy notes that the service has reported a lock as unavailable.
 func (w *wait) busy(lock string, resp *pb.AcquireResponse) {
-	w.obstacle = backlog.Obstacle{Lock: lock, Until: w.currentUntil()}
+	w.obstacle = w.obstacleAt(lock, resp)
 	w.response = resp
 }
 
@@ -108,5 +118,9 @@ func (w *wait) annotate(err error) error {
 	if o.Quota != nil {
 		return fmt.Errorf("%w: %w", err, o.Quota)
 	}
-	return &AcquireError{Lock: o.Lock, Response: w.response, Err: fmt.Errorf("%w: %w", err, ErrLocked)}
+	err = fmt.Errorf("%w: %w", err, ErrLocked)
+	if w.response == nil && o.Size != nil { // otherwise the AcquireError names the size
+		err = fmt.Errorf("%w: %s", err, pb.DescribeSize(*o.Size))
+	}
+	return &AcquireError{Lock: o.Lock, Response: w.response, Err: err}
 }

@@ -84,8 +84,8 @@ type lockState struct {
 	released *Job
 	// ahead is the number of requests that are older than the oldest held job. It is the lock's key
 	// in Backlog.holding, so only refresh may change it.
-	ahead     int
-	busyUntil time.Time // see Obstacle.Until
+	ahead int
+	busy  Obstacle // the latest report that the lock is busy
 }
 
 const btreeDegree = 8
@@ -331,9 +331,9 @@ func (b *Backlog) count(j *Job, name string) {
 	}
 }
 
-func (b *Backlog) markBusy(name string, until time.Time) {
-	if l := b.locks[name]; l != nil && until.After(l.busyUntil) {
-		l.busyUntil = until
+func (b *Backlog) markBusy(busy Obstacle) {
+	if l := b.locks[busy.Lock]; l != nil && !busy.Until.Before(l.busy.Until) {
+		l.busy = busy
 	}
 }
 

@@ -49,7 +49,7 @@ func (f *fleet) admitted() (jobs []*Job) {
 func (f *fleet) queueAll(at func(*Job) string) (all []*Job) {
 	for jobs := f.admitted(); jobs != nil; jobs = f.admitted() {
 		for _, j := range jobs {
-			j.Queued(at(j), time.Now())
+			j.Queued(Obstacle{Lock: at(j), Until: time.Now()})
 		}
 		all = append(all, jobs...)
 	}
@@ -89,7 +89,7 @@ func TestJobsAreHeldABoundedNumberOfTimes(t *testing.T) {
 		queue := f.queueAll(atFirst)
 		atPool := func(*Job) string { return "pool" }
 		for _, j := range queue {
-			j.Queued("pool", time.Now())
+			j.Queued(Obstacle{Lock: "pool", Until: time.Now()})
 		}
 		for queue = append(queue, f.queueAll(atPool)...); len(queue) > 0; {
 			n := min(len(queue), 16)

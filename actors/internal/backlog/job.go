@@ -145,7 +145,8 @@ func (j *Job) checkStall() (time.Duration, error) {
 // zero value is none.
 type Obstacle struct {
 	Lock  string
-	Quota error // the refusal
+	Size  *uint32 // the lock's stored size, or nil
+	Quota error   // the refusal
 	// Until is when the report stops being current. After that, the service may be down.
 	Until time.Time
 }
@@ -165,8 +166,8 @@ func (j *Job) Obstacle() Obstacle {
 	if time.Now().Before(quota.Until) && !j.spec.Urgent && b.crowdedLock(j) == nil {
 		return quota
 	}
-	if l := b.locks[j.waitedAt]; l != nil && !l.busyUntil.IsZero() {
-		return Obstacle{Lock: l.name, Until: l.busyUntil}
+	if l := b.locks[j.waitedAt]; l != nil {
+		return l.busy
 	}
 	return Obstacle{}
 }
@@ -186,24 +187,24 @@ func (j *Job) Sending() (prompt bool) {
 }
 
 // Queued notes that the job's request is waiting for a lock in the service. The jobs behind it send
-// no requests, so they consider that lock busy until the given time; see [Obstacle].
-func (j *Job) Queued(lock string, until time.Time) {
+// no requests, so this report is all that they learn about that lock.
+func (j *Job) Queued(busy Obstacle) {
 	b := j.backlog
 	b.lock()
 	defer b.unlock()
-	b.count(j, lock)
-	b.markBusy(lock, until)
+	b.count(j, busy.Lock)
+	b.markBusy(busy)
 	j.accept()
 }
 
-// Granted ends the attempt of a job that has its locks. until is as for Queued.
+// Granted ends the attempt of a job that has its locks. until is as in an [Obstacle].
 func (j *Job) Granted(until time.Time) {
 	b := j.backlog
 	b.lock()
 	defer b.unlock()
 	j.noteProgress()
 	if j.spec.Ordered { // jobs with little work keep a lock busy without ever being queued
-		b.markBusy(j.spec.First, until)
+		b.markBusy(Obstacle{Lock: j.spec.First, Until: until})
 	}
 	j.accept()
 	b.count(j, "")

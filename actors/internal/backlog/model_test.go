@@ -158,7 +158,7 @@ func (m *model) advance(j *modelJob) {
 			j.lock = j.spec.Locks[m.random.IntN(n)]
 		}
 		j.phase = queued
-		j.Queued(j.lock, time.Now())
+		j.Queued(Obstacle{Lock: j.lock, Until: time.Now()})
 	default:
 		j.Granted(time.Now())
 		m.remove(j)
