@@ -74,6 +74,9 @@ type Restored struct {
 	// BackupTime is when the backup was taken. If it seems implausibly long ago, this machine's
 	// clock is wrong, and so is a floor from that clock.
 	BackupTime time.Time
+	// PoolSizes has the stored sizes in the backup, by lock. They are in force again, so a pool with
+	// the size 0 is paused even if it was resumed after the backup.
+	PoolSizes map[string]int
 }
 
 // Restore creates the data directory of a new one-member cluster from a backup. The directory must
@@ -116,5 +119,5 @@ func Restore(dir string, backup io.Reader, tokenFloor Token, config Config) (_ *
 	if err := files.SyncDir(filepath.Join(s.Dir(), store.LogDir)); err != nil {
 		return nil, err
 	}
-	return &Restored{TokenFloor: restored.Floor, BackupTime: restored.Taken}, nil
+	return &Restored{TokenFloor: restored.Floor, BackupTime: restored.Taken, PoolSizes: restored.PoolSizes()}, nil
 }

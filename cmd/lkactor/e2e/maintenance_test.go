@@ -48,6 +48,8 @@ func TestClusterMaintenance(t *testing.T) {
 	c.startMembers(next, "c")
 	c.awaitHealthy()
 
+	c.transferLeader("a")
+	c.await("lkactor pool set pool 0 --force", "is now 0")
 	c.transferLeader("b")
 	c.running["c"].kill()
 	c.run("lkactor cluster status", 1, `(?s)\nc +\S+ +unreachable.*lost redundancy`)
@@ -56,6 +58,7 @@ func TestClusterMaintenance(t *testing.T) {
 	c.await("lkactor cluster replace c "+c.peers["c"], `\nc +\S+ +follower`)
 	c.awaitHealthy()
 	c.run("lkactor why kept-1", 0, "kept-1 is held by job-1@")
+	c.run("lkactor run --semaphore pool=4 --wait 0s -- true", 75, "paused the pool")
 	stop()
 
 	c.run("lkactor run --lock last -- true", 0, "")

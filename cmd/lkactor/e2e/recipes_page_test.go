@@ -12,7 +12,7 @@ import (
 func TestRecipesPage(t *testing.T) {
 	t.Parallel()
 	blocks := parseBlocks(readDocument(t, "docs/guides/recipes.md"))
-	wantBlocks(t, blocks, 8, 1)
+	wantBlocks(t, blocks, 11, 2)
 	script := func(text string) string { return blocks[blockWith(t, blocks, text)].script }
 	withJob := func(t *testing.T, job string) *shell {
 		sh, _ := newServer(t)
@@ -44,17 +44,61 @@ func TestRecipesPage(t *testing.T) {
 		next.exits(3, duringRun)
 	})
 
-	t.Run("drain", func(t *testing.T) {
+	t.Run("resize a pool", func(t *testing.T) {
 		sh := withJob(t, "")
-		running := sh.holder("--semaphore gpus=4")
-		drain := sh.startScript(script("drain.new"))
-		sh.await("lkactor locks", "waiting +exclusive")
-		later := sh.waiter("later", "--semaphore gpus=4")
-		running.finish(0, "")
-		drain.exits(0, "")
-		sh.run("lkactor locks", 0, `\ngpus +held +exclusive .*driver upgrade.*\ngpus +waiting +limit-4 +later `)
-		sh.run(script("lkactor release"), 0, "")
-		later.finish(0, "token=3")
+		var jobs []*process
+		for range 4 {
+			jobs = append(jobs, sh.holder("--semaphore db/pool=4"))
+		}
+		for i := range 3 {
+			jobs = append(jobs, sh.waiter(fmt.Sprint("job", i), "--semaphore db/pool=4"))
+		}
+		down := blocks[blockWith(t, blocks, "db/pool 1")]
+		sh.run(down.script, 0, down.outputPattern())
+		for _, job := range jobs[:4] {
+			job.finish(0, "")
+		}
+		sh.run("lkactor pool list", 0, `\ndb/pool +1 +4 +1 +2 `)
+
+		// The loop sleeps only while the pause is in force and a job is running.
+		pause := sh.startScript(strings.Replace(script("db/pool 0"), "sleep 1", "echo busy; sleep 0.05", 1))
+		pause.await("busy")
+		jobs[4].finish(0, "slot=0")
+		pause.exits(0, "")
+		sh.run("lkactor pool list", 0, `\ndb/pool +paused +4 +0 +2 `)
+
+		sh.run(script("db/pool 8"), 0, "2 holding, 0 waiting")
+		sh.run(script("pool unset"), 0, "is now 4")
+		jobs[5].finish(0, "slot=0")
+		jobs[6].finish(0, "slot=1")
+	})
+
+	t.Run("fair between tenants", func(t *testing.T) {
+		sh := withJob(t, "echo started; cat")
+		start := func(tenant, flags string) *process {
+			return sh.startScript("TENANT=" + tenant + "; exec " + strings.Replace(script("TENANT"), " -- ", flags+" -- ", 1))
+		}
+		var large []*process
+		for range 3 {
+			large = append(large, start("large", ""))
+			large[len(large)-1].await("started")
+		}
+		// With --max-queue, a job keeps each lock that it gets, so the order of the names matters.
+		for i, flags := range []string{"", " --max-queue 100", ""} {
+			large = append(large, start("large", flags))
+			sh.await("lkactor locks", fmt.Sprintf(`(?s)( waiting .*){%d}`, i+1))
+		}
+
+		first := start("small", "")
+		first.await("started")
+		second := start("small", "")
+		sh.await("lkactor locks", `db/pool +waiting`)
+		first.finish(0, "")
+		second.finish(0, "started")
+		sh.run("lkactor locks | grep -c 'large  *waiting'", 0, "^3\n")
+		for _, job := range large {
+			job.finish(0, "started")
+		}
 	})
 
 	t.Run("running time", func(t *testing.T) {

@@ -32,6 +32,16 @@ type Restored struct {
 	Taken time.Time   // when the backup was taken
 }
 
+// PoolSizes returns the stored sizes, by lock (N16).
+func (r *Restored) PoolSizes() map[string]int {
+	sizes := make(map[string]int)
+	state := r.State.Reader()
+	for lock := range state.SizedLocks("") {
+		sizes[lock] = int(state.Lock(lock).Size.Slots)
+	}
+	return sizes
+}
+
 // ReadBackup restores a backup. The setting is a number or machine.AutoTokenFloor.
 func ReadBackup(backup io.Reader, setting lease.Token) (*Restored, error) {
 	zip, err := gzip.NewReader(backup)

@@ -127,5 +127,14 @@ func WaitNotice(lock string, resp *pb.AcquireResponse) string {
 	if resp.MinHold != nil {
 		line += ", " + FormatMinHold(resp.MinHold)
 	}
-	return line
+	return line + SizeClause(resp.Size)
+}
+
+// SizeClause returns a clause to append to a line about a lock with a stored size, as in "; an admin
+// has paused the pool". It is empty if size is nil.
+func SizeClause(size *uint32) string {
+	if size == nil {
+		return ""
+	}
+	return "; " + pb.DescribeSize(*size)
 }

@@ -102,7 +102,7 @@ func newRoot() *cobra.Command {
 	group("Run jobs", append(run.Commands(), publish.NewPublish(), publish.NewResolve())...)
 	group("Inspect and unblock",
 		inspect.NewLocks(), inspect.NewSessions(), inspect.NewWhy(), inspect.NewWatch(), inspect.NewRevoke(),
-		inspect.NewOnce(), inspect.NewLatest())
+		inspect.NewPool(), inspect.NewOnce(), inspect.NewLatest())
 	group("Operate the service",
 		serve.NewServe(), admin.NewCluster(), admin.NewKey(), serve.NewBackup(), serve.NewRestore(), serve.NewVerify())
 	group("Investigate incidents", incident.NewCheck(), incident.NewExplain(), replay.NewCommand())

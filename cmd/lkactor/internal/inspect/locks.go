@@ -24,7 +24,10 @@ minimum hold has a row. Waiters are in queue order. FOR is the time held or
 waited. PURPOSE appears if a session has a --reason or is from 'acquire'.
 VERSION and VALUE appear if a job has --latest or --once. SET appears if a
 waiter has asked for several locks. FOR then includes its time in other queues.
-To stop a holder, pass its TOKEN to 'lkactor revoke --token'.`,
+To stop a holder, pass its TOKEN to 'lkactor revoke --token'.
+
+A pool that an admin has resized or paused begins with a row that says so, and
+is listed even if no job uses it. See 'lkactor pool'.`,
 		Example: `  lkactor locks exports/
   lkactor locks --contended --json | jq -r .name`,
 		Args: cobra.MaximumNArgs(1),
@@ -62,8 +65,8 @@ func prefixArgument(args []string) string {
 	return args[0]
 }
 
-// listLocks returns the locks in use that start with prefix, each with as many holders and waiters
-// as the service reports for a single lock.
+// listLocks returns the locks that start with prefix and are in use or have a size, each with as
+// many holders and waiters as the service reports for a single lock.
 func listLocks(ctx context.Context, c *client.Client, prefix string, onlyContended bool) ([]*pb.Lock, error) {
 	list := c.Locks
 	if onlyContended {
@@ -122,6 +125,16 @@ func lockRows(lock *pb.Lock) (rows [][]string) {
 		rows = append(rows, []string{
 			escape.Terminal(lock.Name), state, mode, cli.Cell(s.GetName()), cli.HostCell(s), token, since, expires,
 			version, cli.Cell(c.GetOnce()), set, escape.Message(s.Purpose()),
+		})
+	}
+	if lock.Size != nil {
+		state := "resized"
+		if isPause(lock.Size) {
+			state = "paused"
+		}
+		rows = append(rows, []string{
+			escape.Terminal(lock.Name), state, fmt.Sprintf("size-%d", *lock.Size), "", "", "", cli.Rounded(lock.ResizedAgo), "",
+			"", "", "", describeResize(lock),
 		})
 	}
 	if h := lock.MinHold; h != nil {

@@ -22,7 +22,8 @@ func NewSessions() *cobra.Command {
 		Short: "List the open sessions",
 		Long: `List the open sessions whose names start with PREFIX. A user without a role on
 all locks sees only their own sessions. If a job has asked for several locks,
-WAITING FOR has the one at which it is queued and counts the others, as in +2.`,
+WAITING FOR has the one at which it is queued and counts the others, as in +2.
+SIZE appears if that lock is a pool which an admin has resized or paused.`,
 		Example: `  lkactor sessions etl-
   lkactor sessions --json | jq -r 'select(.waitingFor != "") | .info.name'`,
 		Args: cobra.MaximumNArgs(1),
@@ -46,8 +47,18 @@ WAITING FOR has the one at which it is queued and counts the others, as in +2.`,
 				sessions = append(sessions, s)
 			}
 		}
+		sizes := make(map[string]*uint32)
+		if !out.JSON && slices.ContainsFunc(sessions, func(s *pb.Session) bool { return s.WaitingFor != "" }) {
+			pools, err := listPools(ctx, c, "")
+			if err != nil {
+				return err
+			}
+			for _, pool := range pools {
+				sizes[pool.Name] = pool.Size
+			}
+		}
 		return cli.Table[*pb.Session]{
-			Header: []string{"SESSION", "HOST", "USER", "LEASES", "WAITING FOR", "EXPIRES IN", "ID", "METADATA"},
+			Header: []string{"SESSION", "HOST", "USER", "LEASES", "WAITING FOR", "SIZE", "EXPIRES IN", "ID", "METADATA"},
 			Rows: func(s *pb.Session) [][]string {
 				return [][]string{{
 					cli.Cell(s.Info.Name),
@@ -55,12 +66,14 @@ WAITING FOR has the one at which it is queued and counts the others, as in +2.`,
 					cli.Cell(s.Info.User),
 					fmt.Sprint(s.LeaseCount),
 					waitingForCell(s),
+					sizeCell(sizes[s.WaitingFor]),
 					cli.Rounded(s.Remaining),
 					cli.Cell(s.Info.Id),
 					cli.MetadataPairs(s.Info),
 				}}
 			},
-			Empty: "No sessions found.",
+			Empty:    "No sessions found.",
+			Optional: []string{"SIZE"},
 		}.Print(out, sessions)
 	})
 }

@@ -104,6 +104,7 @@ func formatEvent(e *pb.Event) string {
 	add(e.Session != nil, "session", cli.HolderLabel(e.Session))
 	add(e.Mode == pb.Mode_MODE_SHARED, "mode", cli.EnumName(e.Mode))
 	add(e.Slot != nil, "slot", e.GetSlot())
+	add(e.Size != nil, "size", sizeCell(e.Size))
 	add(e.Token != 0, "token", e.Token)
 	add(e.SetSize != 0, "locks", e.SetSize)
 	add(e.Partial, "partial", true)
@@ -120,6 +121,9 @@ func formatEvent(e *pb.Event) string {
 		fmt.Fprintf(&text, " (replaced by version %d of %s)", s.Latest, cli.SessionLabel(s.Session))
 	case s != nil:
 		fmt.Fprintf(&text, " (replaced by version %d, which the lock has recorded)", s.Latest)
+	}
+	if resize := e.ClosedBy; resize != nil { // only the history also has it for an acquire
+		fmt.Fprintf(&text, " (caused by the resize of %s)", escape.Terminal(resize.Lock))
 	}
 	for _, edge := range e.Cycle {
 		fmt.Fprintf(&text, "\n    %s waits for %s on %s",

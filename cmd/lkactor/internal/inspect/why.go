@@ -49,7 +49,10 @@ root blocker that has held it the longest.
 A job with --wait 0s is refused instead of queued. A second table therefore
 lists up to 20 leases that have refused jobs. HELD BY THEN is how long a lease
 had been held at its last refusal, and the longest comes first. If that exceeds
-the job's usual duration, the job probably hangs.`,
+the job's usual duration, the job probably hangs.
+
+SIZE appears if an admin has resized a pool. A pause is a root blocker of its
+own, which 'lkactor pool unset' ends. A last table lists up to 10 paused pools.`,
 		Example: `  lkactor why
   lkactor why nightly-report
   lkactor why --lock exports/daily --json | jq .blocker`,
@@ -94,12 +97,15 @@ func notInUseError(name string, isSession, isLock bool) error {
 	return fmt.Errorf("found no open session or lock in use named %q%s", name, hints)
 }
 
-// printOverview prints the root blockers, and then the leases that have refused requests.
+// printOverview prints the root blockers, the leases that have refused requests, and the pauses.
 func printOverview(ctx context.Context, c *client.Client, out *cli.Reporter) error {
 	if err := printRootBlockers(ctx, c, out); err != nil {
 		return err
 	}
-	return printRefusingLeases(ctx, c, out)
+	if err := printRefusingLeases(ctx, c, out); err != nil {
+		return err
+	}
+	return printPausedPools(ctx, c, out)
 }
 
 // A waitTree renders part of the wait-for graph as indented text. Once the text is full, it sends
@@ -116,6 +122,7 @@ type waitTree struct {
 	lock     *pb.Lock               // the lock that the user asked about, or nil
 	blocker  *blocker               // the first root blocker found, or nil
 	refusing []cli.APIJSON          // the refusing leases in the text
+	paused   []string               // the paused pools in the text
 
 	all             bool // the text has no limit
 	chainLines      int  // including those that were left out
@@ -155,6 +162,7 @@ func (t *waitTree) build(ctx context.Context, name string, onlySession, onlyLock
 	if err := t.addRequests(ctx); err != nil {
 		return err
 	}
+	t.addResumeCommands()
 	if err := t.addRefusals(ctx); err != nil {
 		return err
 	}
@@ -256,14 +264,18 @@ func (t *waitTree) addLock(ctx context.Context, name string, depth int) error {
 		return err
 	}
 	candidates := blockersOf(lock)
-	if len(candidates) == 0 {
+	if len(candidates) == 0 && lock.Size == nil {
 		return nil // the lock is not in use
 	}
 	if depth == 0 {
 		t.lock = lock
+		if len(lock.Waiters) > 0 {
+			t.blamePause(lock, lock.Waiters[0])
+		}
 	}
 	t.locks[name] = cli.APIJSON{Message: lock}
 
+	t.addSize(lock, depth)
 	name = escape.Terminal(name)
 	if lock.MinHold != nil {
 		t.line(depth, "%s is %s", name, cli.FormatMinHold(lock.MinHold))
@@ -322,75 +334,6 @@ func describeWait(lock *pb.Lock, w *pb.Waiter) string {
 	return fmt.Sprintf("%s has waited %v for %s", cli.SessionLabel(w.Session), cli.Rounded(w.WaitedFor), awaited)
 }
 
-// addBlocked adds the sessions that wait behind the lock and the sessions of the given name,
-// directly or through other sessions, unless they are in the text already.
-func (t *waitTree) addBlocked(ctx context.Context, name string) error {
-	if len(t.sessions) == 0 && t.lock.GetWaiterCount() == 0 {
-		return nil
-	}
-	contended, err := listLocks(ctx, t.client, "", true)
-	if err != nil {
-		return err
-	}
-	held := locksByHolder(contended)
-	var start []*pb.Lock
-	if t.lock != nil {
-		start = append(start, t.lock)
-	}
-	for _, id := range t.sessions {
-		start = append(start, held[id]...)
-	}
-
-	lines, omitted := t.describeBlocked(queuesBehind(start, held))
-	if len(lines) > 0 {
-		t.print(0, "\nalso waiting behind %s:", escape.Terminal(name))
-	}
-	for _, line := range lines {
-		t.print(1, "%s", line)
-	}
-	if omitted > 0 {
-		t.addOmission(1, english.Plural(omitted, "more waiting session", ""))
-	}
-	return nil
-}
-
-// describeBlocked returns lines for the waiters of locks that are not in the text, and the number
-// of those waiters for which it has no room.
-func (t *waitTree) describeBlocked(locks []*pb.Lock) (lines []string, omitted int) {
-	add := func(waiters int, format string, args ...any) {
-		if t.all || len(lines) < maxBlockedLines {
-			lines = append(lines, fmt.Sprintf(format, args...))
-		} else {
-			omitted += waiters
-		}
-	}
-	for _, lock := range locks {
-		t.noteLock(lock)
-		name := escape.Terminal(lock.Name)
-		for _, w := range lock.Waiters {
-			if !t.listed[w.Session.Id] {
-				add(1, "%s%s", describeWait(lock, w), heldBy(lock))
-			}
-		}
-		if n := int(lock.WaiterCount) - len(lock.Waiters); n > 0 {
-			add(n, "(%d more waiters for %s not shown)", n, name)
-		}
-	}
-	return lines, omitted
-}
-
-// heldBy returns a clause that names the first holder of lock and counts the others.
-func heldBy(lock *pb.Lock) string {
-	if len(lock.Holders) == 0 {
-		return ""
-	}
-	clause := ", held by " + cli.SessionLabel(lock.Holders[0].Session)
-	if lock.HolderCount > 1 {
-		clause += fmt.Sprintf(" and %d more", lock.HolderCount-1)
-	}
-	return clause
-}
-
 // addChain adds what a session is waiting for, and reports whether it is waiting.
 func (t *waitTree) addChain(ctx context.Context, sessionID string, depth int) (waiting bool, err error) {
 	chain, err := t.client.GetWaitChain(ctx, sessionID)
@@ -413,11 +356,13 @@ func (t *waitTree) addLink(
 		return nil
 	}
 	t.addWaiter(lock, link.Waiter, depth)
+	t.blamePause(lock, link.Waiter)
 	if t.expanded[lock.Name] {
 		return nil
 	}
 	t.expanded[lock.Name] = true
 	t.noteLock(lock)
+	t.addSize(lock, depth+1)
 
 	// A shared request that is compatible with the holders is blocked by the exclusive requests
 	// ahead of it in the queue (Q1).
@@ -450,7 +395,7 @@ func (t *waitTree) addLink(
 		case slices.Contains(chain.ContinuesAt, h.Session.Id):
 			_, err = t.addChain(ctx, h.Session.Id, depth+2)
 		default:
-			t.noteBlocker(&blocker{lock: lock.Name, holder: h})
+			t.noteBlocker(&blocker{lock: lock.Name, size: lock.Size, holder: h})
 		}
 		if err != nil {
 			return err

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"slices"
 
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
@@ -12,22 +11,29 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// A blocker is a holder or a minimum hold that keeps a lock from its waiters.
+// A blocker is a holder, a minimum hold or a pause that keeps a lock from its waiters.
 type blocker struct {
 	lock    string
-	holder  *pb.Holder  // nil for a minimum hold
-	minHold *pb.MinHold // nil for a holder
+	size    *uint32     // the stored size of lock, or nil
+	holder  *pb.Holder  // nil unless it is a holder
+	minHold *pb.MinHold // nil unless it is a minimum hold
 
 	root *pb.GetStatsResponse_Blocker // set only in the list of root blockers
 }
 
+func pauseOf(lock string) *blocker { return &blocker{lock: lock, size: new(uint32(0))} }
+
+// isPause reports whether b, which may be nil, is a pause.
+func (b *blocker) isPause() bool { return b != nil && b.holder == nil && b.minHold == nil }
+
+// blockersOf returns the minimum hold of lock, and the holders that are not circular.
 func blockersOf(lock *pb.Lock) (all []*blocker) {
 	if lock.MinHold != nil {
-		all = append(all, &blocker{lock: lock.Name, minHold: lock.MinHold})
+		all = append(all, &blocker{lock: lock.Name, size: lock.Size, minHold: lock.MinHold})
 	}
 	for _, h := range lock.Holders {
 		if !h.Circular {
-			all = append(all, &blocker{lock: lock.Name, holder: h})
+			all = append(all, &blocker{lock: lock.Name, size: lock.Size, holder: h})
 		}
 	}
 	return all
@@ -47,8 +53,11 @@ func (b *blocker) token() int64 {
 	return b.minHold.GetToken()
 }
 
-// remedy says how to end exactly this lease or minimum hold.
+// remedy says how to end exactly this lease, minimum hold or pause.
 func (b *blocker) remedy() string {
+	if b.isPause() {
+		return "to resume it: " + unsetCommand(b.lock)
+	}
 	if b.minHold != nil {
 		return "to clear it: " + b.revokeCommand(true)
 	}
@@ -59,6 +68,9 @@ func (b *blocker) remedy() string {
 }
 
 func (b *blocker) String() string {
+	if b.isPause() {
+		return "the pause of " + escape.Terminal(b.lock)
+	}
 	if b.minHold != nil {
 		return "the minimum hold on " + escape.Terminal(b.lock)
 	}
@@ -67,7 +79,15 @@ func (b *blocker) String() string {
 }
 
 func (b *blocker) MarshalJSON() ([]byte, error) {
-	object := cli.Fields{"lock": b.lock, "session": cli.APIJSON{Message: b.session()}, "minHold": b.minHold != nil}
+	object := cli.Fields{
+		"lock":    b.lock,
+		"session": cli.APIJSON{Message: b.session()},
+		"minHold": b.minHold != nil,
+		"pause":   b.isPause(),
+	}
+	if b.size != nil {
+		object["size"] = *b.size
+	}
 	if b.root != nil {
 		object["blocked"] = b.root.Blocked
 		object["longestWait"] = cli.APIJSON{Message: b.root.LongestWaitBehind}
@@ -85,7 +105,7 @@ func printRootBlockers(ctx context.Context, c *client.Client, out *cli.Reporter)
 	stderr := out.Cmd.ErrOrStderr()
 	var roots []*blocker
 	for _, root := range stats.Roots {
-		b := &blocker{lock: root.Lock, holder: root.Holder, minHold: root.MinHold, root: root}
+		b := &blocker{lock: root.Lock, size: root.Size, holder: root.Holder, minHold: root.MinHold, root: root}
 		if root.WaitingFor != "" {
 			cli.PrintLine(stderr, cli.SessionLabel(b.session())+" is itself waiting, for a lock outside your prefixes.")
 		}
@@ -99,8 +119,13 @@ func printRootBlockers(ctx context.Context, c *client.Client, out *cli.Reporter)
 	}
 
 	return cli.Table[*blocker]{
-		Header: []string{"BLOCKED", "SESSION", "HOST", "LOCK", "HELD FOR", "LONGEST WAIT", "ID", "METADATA"},
+		Header: []string{"BLOCKED", "SESSION", "HOST", "LOCK", "SIZE", "HELD FOR", "LONGEST WAIT", "ID", "METADATA"},
 		Rows: func(b *blocker) [][]string {
+			blocked := fmt.Sprint(b.root.Blocked)
+			longestWait := cli.Rounded(b.root.LongestWaitBehind)
+			if b.isPause() {
+				return [][]string{{blocked, "", "", cli.Cell(b.lock), sizeCell(b.size), "", longestWait, "", ""}}
+			}
 			s := b.session()
 			held := "min-hold"
 			if b.holder != nil {
@@ -111,44 +136,18 @@ func printRootBlockers(ctx context.Context, c *client.Client, out *cli.Reporter)
 				name += fmt.Sprintf(" +%d", b.root.HolderCount-1)
 			}
 			return [][]string{{
-				fmt.Sprint(b.root.Blocked),
+				blocked,
 				name,
 				cli.HostCell(s),
 				cli.Cell(b.lock),
+				sizeCell(b.size),
 				held,
-				cli.Rounded(b.root.LongestWaitBehind),
+				longestWait,
 				cli.Cell(s.Id),
 				cli.UserAndMetadata(s),
 			}}
 		},
-		Empty: empty,
+		Empty:    empty,
+		Optional: []string{"SIZE"},
 	}.Print(out, roots)
-}
-
-// locksByHolder indexes locks by the session IDs of their holders.
-func locksByHolder(locks []*pb.Lock) map[string][]*pb.Lock {
-	held := make(map[string][]*pb.Lock)
-	for _, lock := range locks {
-		for _, h := range lock.Holders {
-			held[h.Session.Id] = append(held[h.Session.Id], lock)
-		}
-	}
-	return held
-}
-
-// queuesBehind returns the given locks, the locks that their waiters hold, and so on, each once.
-func queuesBehind(start []*pb.Lock, held map[string][]*pb.Lock) (found []*pb.Lock) {
-	seen := make(map[string]bool)
-	for pending := slices.Clone(start); len(pending) > 0; pending = pending[1:] {
-		lock := pending[0]
-		if seen[lock.Name] {
-			continue
-		}
-		seen[lock.Name] = true
-		found = append(found, lock)
-		for _, w := range lock.Waiters {
-			pending = append(pending, held[w.Session.Id]...)
-		}
-	}
-	return found
 }

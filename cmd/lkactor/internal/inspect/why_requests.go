@@ -25,8 +25,8 @@ var requestedStates = []struct {
 	{pb.RequestedLock_STATE_FREE, "free"},
 }
 
-// addRequests adds what the waiting sessions have asked for, and how to stop them. Without --all, it
-// does that only for the first.
+// addRequests adds what the waiting sessions have asked for, and how to stop them unless they wait
+// for the end of a pause. Without --all, it does that only for the first.
 func (t *waitTree) addRequests(ctx context.Context) error {
 	for i, id := range t.waiting {
 		s, err := t.client.GetSession(ctx, id) // a list of sessions lacks their requests
@@ -37,12 +37,23 @@ func (t *waitTree) addRequests(ctx context.Context) error {
 			continue
 		}
 		t.requests = append(t.requests, cli.APIJSON{Message: s})
-		t.print(0, "")
+		for _, pool := range pausedRequests(s) {
+			t.notePaused(pool)
+			if i == 0 && !t.blocker.isPause() {
+				// The job may be queued for another lock, but stopping that holder would not start it.
+				t.blocker = pauseOf(pool)
+			}
+		}
+		if s.RequestedCount > 1 || !t.blocker.isPause() {
+			t.print(0, "")
+		}
 		if s.RequestedCount > 1 {
 			t.addRequestedLocks(s)
 		}
-		t.print(0, "to stop the waiting job %s: lkactor revoke --session %s",
-			cli.SessionLabel(s.Info), shellWord(id, "SESSION"))
+		if !t.blocker.isPause() {
+			t.print(0, "to stop the waiting job %s: lkactor revoke --session %s",
+				cli.SessionLabel(s.Info), shellWord(id, "SESSION"))
+		}
 
 		if rest := len(t.waiting) - i - 1; !t.all && rest > 0 {
 			t.addOmission(0, english.Plural(rest, "more request", ""))
@@ -84,7 +95,7 @@ func describeRequested(l *pb.RequestedLock) string {
 	name := escape.Terminal(l.Lock)
 	switch {
 	case l.Limit > 0:
-		return fmt.Sprintf("%s (limit %d)", name, l.Limit)
+		return fmt.Sprintf("%s (limit %d%s)", name, l.Limit, cli.SizeClause(l.Size))
 	case l.Mode == pb.Mode_MODE_SHARED:
 		return name + " (shared)"
 	}

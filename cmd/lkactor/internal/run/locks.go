@@ -30,7 +30,7 @@ func (f *lockFlags) withLocks(
 	defer cutLoose()
 
 	checkTTL := sync.OnceFunc(func() { f.warnIfTooFar(c, stderr) })
-	printer := waitPrinter{stderr: stderr, start: time.Now()}
+	printer := waitPrinter{stderr: stderr, start: time.Now(), sizes: make(map[string]string)}
 	onWait := client.OnWait(func(lock string, waited time.Duration, resp *client.AcquireResponse) {
 		checkTTL()
 		clock.observe(resp)

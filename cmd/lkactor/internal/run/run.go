@@ -69,6 +69,7 @@ wait or a higher version replaces the job, and 79 if a lease was lost; see
   lkactor run --lock poll --wait 0s --conflict-exit-code 0 -- ./poll.sh
   lkactor run --lock nightly --once "$(date +%F)" -- ./nightly.sh
   lkactor run --lock deploy/prod --latest "$BUILD_NUMBER" -- ./deploy.sh
+  # The slot is a GPU's number, so this pool must not be raised with 'pool set'.
   lkactor run --semaphore gpus=4 -- sh -c './train --gpu ${LKACTOR_SLOT:?}'
   lkactor run --lock tables/out --shared-lock tables/in \
     --semaphore db/pool=8 -- ./job.sh`,

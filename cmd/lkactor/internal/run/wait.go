@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -83,11 +82,13 @@ func (w *waitClock) observe(resp *pb.AcquireResponse) {
 const longWait = 3 * time.Second
 
 // A waitPrinter prints a line about each lock that prolongs a long wait, and another at its end.
+// It prints a lock again if its size has changed, because the earlier line would then mislead.
 type waitPrinter struct {
 	stderr io.Writer
 	start  time.Time
-	locks  []string // the quoted names of those that it has printed
-	quota  bool     // it has printed a line about a quota
+	locks  []string          // the quoted names of those that it has printed
+	sizes  map[string]string // what it last printed about the size of each
+	quota  bool              // it has printed a line about a quota
 }
 
 // observeQuota follows the calls of [client.Job.OnQuota].
@@ -100,11 +101,19 @@ func (p *waitPrinter) observeQuota(refusal error) {
 
 // observe follows the calls of [client.OnWait].
 func (p *waitPrinter) observe(lock string, waited time.Duration, resp *pb.AcquireResponse) {
-	quoted := strconv.Quote(lock)
-	if resp.Position > 0 && waited >= longWait && !slices.Contains(p.locks, quoted) {
-		p.locks = append(p.locks, quoted)
-		cli.PrintLine(p.stderr, cli.WaitNotice(lock, resp))
+	if resp.Position == 0 || waited < longWait {
+		return
 	}
+	size := cli.SizeClause(resp.Size)
+	lastSize, printed := p.sizes[lock]
+	if printed && size == lastSize {
+		return
+	}
+	if !printed {
+		p.locks = append(p.locks, strconv.Quote(lock))
+	}
+	p.sizes[lock] = size
+	cli.PrintLine(p.stderr, cli.WaitNotice(lock, resp))
 }
 
 // finish reports that the job has all its locks.
@@ -115,10 +124,13 @@ func (p *waitPrinter) finish() {
 	}
 }
 
-// blockers describes the holders and the minimum hold in resp, each on a new line.
+// blockers describes the stored size, the holders and the minimum hold in resp, each on a new line.
 func blockers(resp *pb.AcquireResponse) string {
 	const newLine = "\n  "
 	var text strings.Builder
+	if resp != nil && resp.Size != nil {
+		text.WriteString(newLine + pb.DescribeSize(*resp.Size))
+	}
 	for _, h := range resp.GetHolders() {
 		text.WriteString(newLine + cli.FormatHolderInDetail(h))
 	}

@@ -117,3 +117,24 @@ lkactor: acquired "a", "b" after 2m0s
 `)
 	})
 }
+
+func TestWaitNamesALaterPause(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		h.hold("pool", 90*time.Second, client.Limit(1))
+		for after, size := range map[time.Duration]int{time.Minute: 0, 30 * time.Second: 1} {
+			time.AfterFunc(after, func() {
+				if _, err := h.client.SetPoolSize(t.Context(), "pool", size, false); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		var stderr strings.Builder
+		f := h.flags("--semaphore pool=1 --verbose --wait 2m")
+		_, err := f.withLocks(t.Context(), h.client, f.ttl, &stderr, func(*heldLocks) error { return nil })
+		wantExit(t, err, cli.ExitLocked, `^"pool" is locked\n  an admin has paused the pool$`)
+		wantEqual(t, "stderr", stderr.String(), `lkactor: waiting for "pool" at position 1, held by other@w1
+lkactor: waiting for "pool" at position 1, held by other@w1; an admin has set the pool's size to 1
+lkactor: waiting for "pool" at position 1, held by other@w1; an admin has paused the pool
+`)
+	})
+}

@@ -2,8 +2,11 @@ package serve
 
 import (
 	"fmt"
+	"maps"
 	"os"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -12,6 +15,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/durable"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
@@ -28,7 +32,8 @@ func NewRestore() *cobra.Command {
 all jobs first, because the backup does not know about later grants.
 
 The restored leases are revoked, so they end within one TTL, and the restored
-requests leave their queues.
+requests leave their queues. Pools get back the sizes and pauses that they had
+in the backup, and restore lists them.
 
 New tokens start above the token floor. The default, auto, takes it from this
 machine's clock, and is above all earlier tokens unless the old service was
@@ -58,10 +63,17 @@ is a number, the new floor must be higher.`,
 		}
 		floor := restored.TokenFloor
 		taken := restored.BackupTime.UTC().Format(time.RFC3339)
-		return out.Print(cli.Fields{"dir": member.dir, "tokenFloor": fmt.Sprint(floor), "backupTime": taken},
+		fields := cli.Fields{
+			"dir":        member.dir,
+			"tokenFloor": fmt.Sprint(floor),
+			"backupTime": taken,
+			"poolSizes":  restored.PoolSizes,
+		}
+		return out.Print(fields,
 			"Restored member %s into %s. All new tokens will be above %d.\n%s\n"+
-				"In a cluster, start the others on empty directories, and add them with 'lkactor cluster add'.",
-			member.id, member.dir, floor, describeTimes(restored, lease.Token(setting), time.Now()))
+				"In a cluster, start the others on empty directories, and add them with 'lkactor cluster add'.%s",
+			member.id, member.dir, floor, describeTimes(restored, lease.Token(setting), time.Now()),
+			describePools(restored.PoolSizes))
 	}
 	cmd.Flags().AddFlagSet(shared)
 	cmd.Flags().Var(&setting, "token-floor", "issue only tokens above `N`, or auto")
@@ -87,6 +99,23 @@ func describeTimes(r *durable.Restored, setting lease.Token, now time.Time) stri
 	return fmt.Sprintf("%s\nThe floor stands for %s. If that is not the current time, set the clock, delete the\n"+
 		"directory and restore again. Otherwise a later restore could lower the tokens.",
 		text, time.UnixMicro(int64(r.TokenFloor)).UTC().Format(time.RFC3339))
+}
+
+// describePools returns a paragraph that lists the restored sizes, or "" if there are none. A pause
+// that ended after the backup is back, and would otherwise stop its jobs by surprise.
+func describePools(sizes map[string]int) string {
+	if len(sizes) == 0 {
+		return ""
+	}
+	var text strings.Builder
+	text.WriteString("\n\nThe backup brings back these pool sizes. To remove one, run 'lkactor pool unset LOCK'.")
+	for _, lock := range slices.Sorted(maps.Keys(sizes)) {
+		fmt.Fprintf(&text, "\n  %s: %d", escape.Terminal(lock), sizes[lock])
+		if sizes[lock] == 0 {
+			text.WriteString(" (paused)")
+		}
+	}
+	return text.String()
 }
 
 // checkAboveOldFloor returns an error unless a restore's floor exceeds a number in

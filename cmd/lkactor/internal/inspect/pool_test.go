@@ -1,0 +1,177 @@
+package inspect
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+	"github.com/leasekeeper/lkactor/sequencer/machine/machinetest"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func newFleet(t *testing.T) (*machinetest.Fleet, *client.Client) {
+	f := machinetest.NewFleet(t)
+	c := client.New(fleetService{f})
+	t.Cleanup(func() { c.Close() })
+	return f, c
+}
+
+func resize(t *testing.T, c *client.Client, lock string, size int) {
+	t.Helper()
+	_, err := c.SetPoolSize(t.Context(), lock, size, true)
+	check(t, err)
+}
+
+// printed returns what fn prints.
+func printed(t *testing.T, fn func(*cli.Reporter) error) string {
+	t.Helper()
+	var text strings.Builder
+	cmd := new(cobra.Command)
+	cmd.SetOut(&text)
+	cmd.SetErr(&text)
+	check(t, fn(cli.NewReporter(cmd)))
+	return text.String()
+}
+
+// why returns the root blocker as JSON, its remedy and the rest of the output of "lkactor why name".
+func why(t *testing.T, c *client.Client, name string) string {
+	t.Helper()
+	tree := newWaitTree(c, false)
+	check(t, tree.build(t.Context(), name, false, false))
+	if tree.blocker == nil {
+		return tree.text.String()
+	}
+	object, err := json.Marshal(tree.blocker)
+	check(t, err)
+	return fmt.Sprintf("%s\nblocked by %s\n%s\n%s", object, tree.blocker, tree.blocker.remedy(), &tree.text)
+}
+
+func TestWhyBlamesAPause(t *testing.T) {
+	f, c := newFleet(t)
+	f.AcquireSlot("running", "pool", 8)
+	resize(t, c, "pool", 0)
+	f.Acquire("keeper", "table")
+	f.AcquireSlot("keeper", "pool", 8)
+	f.Acquire("exclusive", "pool")
+	f.Acquire("chained", "table")
+	f.Acquire("writer", "other")
+	f.Request(&pb.AcquireRequest{SessionId: "set", Locks: []*pb.Claim{
+		{Lock: "other"},
+		{Lock: "pool", Mode: pb.Mode_MODE_SHARED, Limit: 8},
+	}})
+
+	const pause = "pool was paused 0s ago by an admin; its jobs name the limit 8"
+	for name, want := range map[string]string{
+		"pool":      pause,
+		"keeper":    pause,
+		"exclusive": pause,
+		"table":     pause,
+		"chained":   pause,
+		"set":       "busy  pool (limit 8; an admin has paused the pool)",
+	} {
+		t.Run(name, func(t *testing.T) {
+			got := why(t, c, name)
+			wantTexts(t, got, want, `"pause":true,"session":null,"size":0`,
+				"blocked by the pause of pool\nto resume it: lkactor pool unset pool\n")
+			if strings.Contains(got, "revoke") || strings.Count(got, "pool unset") != 1 {
+				t.Errorf("want the pause's remedy once, and no other:\n%s", got)
+			}
+		})
+	}
+
+	overview := printed(t, func(out *cli.Reporter) error { return printOverview(t.Context(), c, out) })
+	wantTexts(t, strings.Join(strings.Fields(overview), " "), "3 - - pool paused - 0s - -", "lkactor pool unset pool")
+}
+
+func TestWhyBlamesTheHolderIfThePauseDoesNotApply(t *testing.T) {
+	f, c := newFleet(t)
+	f.AcquireSlot("running", "pool", 8)
+	resize(t, c, "pool", 0)
+	f.Acquire("exclusive", "pool")
+	f.AcquireSlot("later", "pool", 8)
+	wantTexts(t, why(t, c, "exclusive"), "blocked by running", "to resume pool: lkactor pool unset pool")
+	wantTexts(t, why(t, c, "later"), "blocked by the pause")
+}
+
+func TestWhyNamesASize(t *testing.T) {
+	f, c := newFleet(t)
+	resize(t, c, "pool", 1)
+	f.AcquireSlot("running", "pool", 8)
+	f.AcquireSlot("job", "pool", 8)
+	for _, name := range []string{"pool", "job"} {
+		wantTexts(t, why(t, c, name), "blocked by running", `"pause":false`, `"size":1`,
+			"pool was resized to 1 0s ago by an admin; its jobs name the limit 8")
+	}
+	overview := printed(t, func(out *cli.Reporter) error { return printOverview(t.Context(), c, out) })
+	wantTexts(t, strings.Join(strings.Fields(overview), " "), "LOCK SIZE", "running - pool 1 ")
+}
+
+func TestWhyNamesIdlePauses(t *testing.T) {
+	_, c := newFleet(t)
+	for i := range maxPausedPools + 2 {
+		resize(t, c, fmt.Sprint("pool", i), 0)
+	}
+	wantTexts(t, why(t, c, "pool1"), "pool1 was paused", "to resume pool1: lkactor pool unset pool1")
+	overview := printed(t, func(out *cli.Reporter) error { return printOverview(t.Context(), c, out) })
+	wantTexts(t, overview, "2 more pools not shown", "lkactor pool unset LOCK")
+}
+
+// Removing a size can lower a pool, and so cause a deadlock.
+func TestUnsetReportsVictims(t *testing.T) {
+	f, c := newFleet(t)
+	resize(t, c, "pool", 2)
+	f.AcquireSlot("running", "pool", 1)
+	f.AcquireSlot("stuck", "pool", 1)
+	f.Acquire("keeper", "table")
+	f.AcquireSlot("keeper", "pool", 1)
+	f.Acquire("stuck", "table")
+
+	unset := &pb.Request{Op: &pb.Request_Resize{Resize: &pb.ResizeRequest{Lock: "pool"}}}
+	resp, events := machinetest.Apply(f.Machine, &pb.Command{Kind: &pb.Command_Request{Request: unset}})
+	text := printed(t, func(out *cli.Reporter) error { return printResize(out, "pool", nil, resp.GetResize()) })
+	wantTexts(t, text, "was 2, and is now 1 (the jobs' limit)", "aborted 1 waiting job;")
+
+	var watched strings.Builder
+	for _, e := range events {
+		watched.WriteString(formatEvent(e))
+	}
+	wantTexts(t, watched.String(), "size-removed", "(caused by the resize of pool)")
+}
+
+func TestWatchNamesTheSize(t *testing.T) {
+	for size, want := range map[uint32]string{0: "lock=pool size=paused user=ops", 2: "lock=pool size=2 user=ops"} {
+		e := &pb.Event{Type: pb.EventType_EVENT_TYPE_SIZE_SET, Lock: "pool", Size: &size, User: "ops"}
+		wantTexts(t, formatEvent(e), "size-set", want)
+	}
+}
+
+func TestResizeErrors(t *testing.T) {
+	unknown := cli.ServiceError(resizeError(client.ErrOutcomeUnknown))
+	wantTexts(t, unknown.Error(), "check 'lkactor pool list'")
+
+	_, c := newFleet(t)
+	for i := range 10_000 {
+		resize(t, c, fmt.Sprint("pool", i), 1)
+	}
+	_, err := c.SetPoolSize(t.Context(), "another", 1, true)
+	full := cli.ServiceError(resizeError(err))
+	wantTexts(t, full.Error(), "10000 locks have a stored size", "unset one")
+
+	for _, err := range []error{unknown, full} {
+		if code := cli.ExitCode(err); code != cli.ExitUnavailable {
+			t.Errorf("exit code %d for %v, want %d", code, err, cli.ExitUnavailable)
+		}
+	}
+}

@@ -1,0 +1,103 @@
+package inspect
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/dustin/go-humanize/english"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// maxPausedPools limits the paused pools in the overview. "lkactor pool list" has them all.
+const maxPausedPools = 10
+
+// printPausedPools prints a table of the paused pools, if there are any. It includes those without
+// waiters, because they refuse the jobs that never wait.
+func printPausedPools(ctx context.Context, c *client.Client, out *cli.Reporter) error {
+	pools, err := listPools(ctx, c, "")
+	if err != nil {
+		return err
+	}
+	pools = slices.DeleteFunc(pools, func(lock *pb.Lock) bool { return !isPause(lock.Size) })
+	if len(pools) == 0 {
+		return nil
+	}
+	shown := pools[:min(len(pools), maxPausedPools)]
+	if out.JSON {
+		return poolTable.Print(out, shown)
+	}
+
+	if err := out.Print(nil, "\nPaused pools:"); err != nil {
+		return err
+	}
+	if err := poolTable.Print(out, shown); err != nil {
+		return err
+	}
+	if len(pools) == 1 {
+		return out.Print(nil, "to resume it: %s", unsetCommand(pools[0].Name))
+	}
+	advice := "to resume one: lkactor pool unset LOCK"
+	if n := len(pools) - len(shown); n > 0 {
+		advice = fmt.Sprintf("(%s not shown; see 'lkactor pool list')\n%s", english.Plural(n, "more pool", ""), advice)
+	}
+	return out.Print(nil, "%s", advice)
+}
+
+// addSize adds the stored size of lock, if it has one.
+func (t *waitTree) addSize(lock *pb.Lock, depth int) {
+	if lock.Size == nil {
+		return
+	}
+	change := fmt.Sprint("resized to ", *lock.Size)
+	if isPause(lock.Size) {
+		change = "paused"
+		t.notePaused(lock.Name)
+	}
+	t.line(depth, "%s was %s %v ago %s",
+		escape.Terminal(lock.Name), change, cli.Rounded(lock.ResizedAgo), describeResize(lock))
+}
+
+// notePaused records that the text mentions a paused pool.
+func (t *waitTree) notePaused(lock string) {
+	if !slices.Contains(t.paused, lock) {
+		t.paused = append(t.paused, lock)
+	}
+}
+
+// blamePause records the pause of lock as the root blocker if w would go on waiting after all the
+// holders had left. That is so if w wants a slot, or is queued behind a request that does (N16).
+// Call it before following the holders, because the first root blocker counts.
+func (t *waitTree) blamePause(lock *pb.Lock, w *pb.Waiter) {
+	wantsSlotFirst := func(other *pb.Waiter) bool { return other.Limit > 0 && other.Position < w.Position }
+	if isPause(lock.Size) && (w.Limit > 0 || slices.ContainsFunc(lock.Waiters, wantsSlotFirst)) {
+		t.noteBlocker(pauseOf(lock.Name))
+	}
+}
+
+// pausedRequests returns the paused pools of which s still needs a slot.
+func pausedRequests(s *pb.Session) (pools []string) {
+	for _, l := range s.Requested {
+		if isPause(l.Size) && l.Limit > 0 && l.State != pb.RequestedLock_STATE_KEPT {
+			pools = append(pools, l.Lock)
+		}
+	}
+	return pools
+}
+
+// addResumeCommands says how to end the pauses in the text. It leaves out that of the root blocker,
+// whose remedy is printed first.
+func (t *waitTree) addResumeCommands() {
+	others := slices.DeleteFunc(t.paused, func(lock string) bool { return t.blocker.isPause() && t.blocker.lock == lock })
+	for i, lock := range others {
+		if i == maxPausedPools && !t.all {
+			t.addOmission(0, english.Plural(len(others)-i, "more paused pool", ""))
+			break
+		}
+		t.print(0, "to resume %s: %s", escape.Terminal(lock), unsetCommand(lock))
+	}
+}
