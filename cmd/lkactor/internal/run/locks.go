@@ -59,7 +59,6 @@ func (f *lockFlags) withLocks(
 	})
 	result.Started = started
 	if !started {
-		f.refreshSize(ctx, c, err)
 		err = f.acquireExit(err)
 	}
 	return result, err

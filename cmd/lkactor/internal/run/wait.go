@@ -140,27 +140,6 @@ func blockers(resp *pb.AcquireResponse) string {
 	return text.String()
 }
 
-// refreshTimeout limits how long refreshSize delays the exit of a job.
-const refreshTimeout = time.Second
-
-// refreshSize updates the pool's size in err, if that says that --wait has elapsed for a semaphore.
-// A resize does not wake the waiters that it leaves queued, so their last response may predate it.
-// If the service does not answer, that response stands.
-func (f *lockFlags) refreshSize(ctx context.Context, c *client.Client, err error) {
-	failure, ok := errors.AsType[*client.AcquireError](err)
-	if !ok || failure.Response == nil || !errors.Is(err, errWaitOver) {
-		return
-	}
-	if request, _ := f.locks.find(failure.Lock); request.limit == 0 {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, refreshTimeout)
-	defer cancel()
-	if lock, err := c.GetLock(ctx, failure.Lock); err == nil {
-		failure.Response.Size = lock.Size
-	}
-}
-
 // acquireExit adds an exit code to the error of a job that has not started.
 // The caller handles interruption by a signal.
 func (f *lockFlags) acquireExit(err error) error {

@@ -138,16 +138,3 @@ lkactor: waiting for "pool" at position 1, held by other@w1; an admin has paused
 `)
 	})
 }
-
-func TestTimeoutNamesAPauseAfterTheLastPoll(t *testing.T) {
-	inBubble(t, func(t *testing.T, h *harness) {
-		h.hold("pool", forever, client.Limit(1))
-		time.AfterFunc(time.Second, func() {
-			if _, err := h.client.SetPoolSize(t.Context(), "pool", 0, false); err != nil {
-				t.Error(err)
-			}
-		})
-		_, err := h.acquire(h.client, "--semaphore pool=1 --wait 2s")
-		wantExit(t, err, cli.ExitLocked, `^"pool" is locked\n  an admin has paused the pool\n`)
-	})
-}
