@@ -79,6 +79,7 @@ var specialCases = []string{
 	"N15 already holds a later lock",
 	"N15 cancel releases the remaining leases",
 	"N15 deadlock during a release",
+	"N15 deadlock during a turn after a resize",
 	"N15 deadlock during an expiry",
 	"N15 deadlock during another request",
 	"N15 done at a turn",
@@ -108,6 +109,30 @@ var specialCases = []string{
 	"N15 takes a lock while queued",
 	"N15 ttl starts after the lease",
 	"N15 version waits behind a later arrival",
+	"N16 abort lets a waiter join",
+	"N16 abort raises a need",
+	"N16 circular holder above the limit 1",
+	"N16 circular holder of a paused pool",
+	"N16 drop forgets the limit",
+	"N16 idle lock is known as a pool",
+	"N16 more than 4 victims",
+	"N16 one victim",
+	"N16 resize grants",
+	"N16 resume aborts",
+	"N16 set arrives at an idle paused pool",
+	"N16 set keeps at an idle paused pool",
+	"N16 set moves to an idle paused pool",
+	"N16 several victims",
+	"N16 size blocks below the limit",
+	"N16 size prevents a drop",
+	"N16 slot above the limit",
+	"N16 turn after victims",
+	"N16 turn is due before a victim is chosen",
+	"N16 unset aborts",
+	"N16 unset grants",
+	"N16 victim is a set that keeps",
+	"N16 victim waits for another lock",
+	"N16 victim waits for the pool",
 	"T2 command exactly at a deadline",
 	"T2 command just before a deadline",
 }
@@ -115,7 +140,7 @@ var specialCases = []string{
 // Errors and invalid fields that the state machine itself can report.
 const (
 	reasons = `REASON_INVALID_ARGUMENT REASON_SESSION_NOT_FOUND REASON_STALE_REQUEST REASON_STALE_TOKEN
-		REASON_LEASE_NOT_FOUND REASON_PERMISSION_DENIED`
+		REASON_LEASE_NOT_FOUND REASON_PERMISSION_DENIED REASON_NOT_A_POOL`
 	invalidFields = `name ttl metadata session_id seq lock mode min_hold limit poll_timeout token key value latest once
 		locks locks[1].lock locks[1].mode locks[1].ttl locks[1].min_hold locks[1].limit locks[1].latest locks[1].once`
 )
@@ -152,9 +177,10 @@ func checkRequests(t *testing.T, reached map[string]int) {
 // checkCoverage fails if the random logs missed a special case, error, status, event or cause.
 func checkCoverage(t *testing.T, reached map[string]int) {
 	t.Helper()
-	// The later types occur only in the history, and do not come from the state machine.
+	// These types occur only in the history, and do not come from the state machine.
 	events := slices.DeleteFunc(names(pb.EventType_name), func(name string) bool {
-		return pb.EventType(pb.EventType_value[name]) > pb.EventType_EVENT_TYPE_SESSION_ENDED
+		t := pb.EventType(pb.EventType_value[name])
+		return t > pb.EventType_EVENT_TYPE_SESSION_ENDED && t <= pb.EventType_EVENT_TYPE_GAP
 	})
 	labels := slices.Concat(specialCases, strings.Fields(reasons), events, names(pb.Cause_name))
 	for field := range strings.FieldsSeq(invalidFields) {

@@ -16,12 +16,19 @@ import (
 type eventState struct {
 	revision uint64
 	sessions map[string]bool
-	locks    map[string]lockState // only locks in use
+	locks    map[string]lockState // only locks that are in use or have a size
 }
 
 type lockState struct {
 	holders, waiters []claim
 	minHold          claim
+	size             storedSize
+}
+
+type storedSize struct {
+	isSet bool
+	slots uint32
+	user  string
 }
 
 type claim struct {
@@ -42,6 +49,9 @@ func newEventState() *eventState {
 
 // apply updates s with the events of the command that the model applied last.
 func (s *eventState) apply(model *reference.Live, events []*pb.Event) error {
+	if err := checkResizeEvent(model.Resized, events); err != nil {
+		return err
+	}
 	var granted []string
 	deadlocks := model.Deadlocks
 	for _, e := range events {
@@ -55,6 +65,9 @@ func (s *eventState) apply(model *reference.Live, events []*pb.Event) error {
 			}
 			if err := model.CheckVictim(deadlocks[0], e.Session.GetId(), e.Cycle); err != nil {
 				return fmt.Errorf("event %d: %w", e.Revision, err)
+			}
+			if want := deadlocks[0].ClosedBy; !proto.Equal(e.ClosedBy, want) {
+				return fmt.Errorf("event %d is closed by %v, want %v", e.Revision, e.ClosedBy, want)
 			}
 			deadlocks = deadlocks[1:]
 		}
@@ -70,6 +83,24 @@ func (s *eventState) apply(model *reference.Live, events []*pb.Event) error {
 		return fmt.Errorf("locks were granted in the order %q, want %q", granted, model.Granted)
 	}
 	return nil
+}
+
+// checkResizeEvent returns an error unless want is the only event about a size, or is nil and there
+// is none (N16).
+func checkResizeEvent(want *pb.Event, events []*pb.Event) error {
+	var got []*pb.Event
+	for _, e := range events {
+		if e.Type == pb.EventType_EVENT_TYPE_SIZE_SET || e.Type == pb.EventType_EVENT_TYPE_SIZE_REMOVED {
+			e = proto.CloneOf(e)
+			e.Revision = 0
+			e.Time = nil
+			got = append(got, e)
+		}
+	}
+	if want == nil {
+		return compareEvents(got, nil)
+	}
+	return compareEvents(got, []*pb.Event{want})
 }
 
 // allows reports whether e can happen in the current state.
@@ -93,7 +124,8 @@ func (s *eventState) allows(e *pb.Event) bool {
 		compatible := (free || joinsReaders) && lock.minHold.token == 0
 		// A set may take a lock ahead of the requests that arrived after it (N15).
 		isNext := len(lock.waiters) == 0 || position == 0 || position < 0 && e.SetSize > 0
-		return s.sessions[id] && compatible && isNext
+		withinSize := e.Slot == nil || !lock.size.isSet || *e.Slot < lock.size.slots
+		return s.sessions[id] && compatible && isNext && withinSize
 	case pb.EventType_EVENT_TYPE_WITHDRAWN:
 		return position >= 0 && lock.allowsSuccessor(e)
 	case pb.EventType_EVENT_TYPE_DEADLOCK:
@@ -108,6 +140,8 @@ func (s *eventState) allows(e *pb.Event) bool {
 		return lock.minHold == claim{session: id, token: e.Token}
 	case pb.EventType_EVENT_TYPE_WRITE_REJECTED:
 		return e.Token < e.AcceptedToken
+	case pb.EventType_EVENT_TYPE_SIZE_SET, pb.EventType_EVENT_TYPE_SIZE_REMOVED:
+		return true
 	}
 	return false
 }
@@ -176,6 +210,10 @@ func (s *eventState) fold(e *pb.Event) {
 		lock.minHold = claim{session: id, token: e.Token}
 	case pb.EventType_EVENT_TYPE_MIN_HOLD_ENDED:
 		lock.minHold = claim{}
+	case pb.EventType_EVENT_TYPE_SIZE_SET:
+		lock.size = storedSize{isSet: true, slots: e.GetSize(), user: e.User}
+	case pb.EventType_EVENT_TYPE_SIZE_REMOVED:
+		lock.size = storedSize{}
 	}
 	s.locks[e.Lock] = lock
 	if lock.equal(lockState{}) {
@@ -193,6 +231,7 @@ func (s *eventState) compare(model *reference.Live) error {
 	for _, listed := range query(&pb.ListLocksRequest{}).GetListLocks().Locks {
 		lock := query(&pb.GetLockRequest{Lock: listed.Name}).GetGetLock().Lock
 		state := lockState{minHold: claim{session: lock.MinHold.GetSession().GetId(), token: lock.MinHold.GetToken()}}
+		state.size = storedSize{isSet: lock.Size != nil, slots: lock.GetSize(), user: lock.ResizedBy}
 		for _, h := range lock.Holders {
 			l := h.Lease
 			state.holders = append(state.holders, claim{
@@ -223,5 +262,6 @@ func (s *eventState) compare(model *reference.Live) error {
 func (l lockState) equal(other lockState) bool {
 	return slices.Equal(l.holders, other.holders) &&
 		slices.Equal(l.waiters, other.waiters) &&
-		l.minHold == other.minHold
+		l.minHold == other.minHold &&
+		l.size == other.size
 }

@@ -2,6 +2,7 @@ package randomlog
 
 import (
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -36,6 +37,7 @@ type LiveProfile struct {
 	skips    int      // percentage of exclusive acquires with a version or a value
 	sets     int      // percentage of acquires that name a set
 	finishes int      // percentage of actions before which a holder releases
+	resizes  int      // percentage of actions before which an admin resizes a lock
 	delay    int      // percentage of requests that arrive late or never
 
 	// setup builds a state that random actions are unlikely to reach.
@@ -51,8 +53,9 @@ var LiveProfiles = []LiveProfile{
 	{Name: "pools", sessions: 10, locks: 4, acquires: 400, advance: 1, shared: 80, limits: []uint32{2, 2, 3, 3, 4}},
 	{Name: "large pool", sessions: 18, locks: 3, acquires: 60, advance: 1, shared: 50, limits: []uint32{11, 12, 13},
 		setup: (*liveGen).largePool},
-	{Name: "idle locks", sessions: 2, locks: 6, acquires: 20, advance: 30, shared: 20, minHold: 20},
-	{Name: "boundary values", sessions: 4, locks: 3, acquires: 50, advance: 8, shared: 40, minHold: 30, mutate: 35},
+	{Name: "idle locks", sessions: 2, locks: 6, acquires: 20, advance: 30, shared: 20, minHold: 20, resizes: 4},
+	{Name: "boundary values", sessions: 4, locks: 3, acquires: 50, advance: 8, shared: 40, minHold: 30, mutate: 35,
+		resizes: 8},
 	{Name: "many holders", sessions: 36, locks: 2, acquires: 40, advance: 2, shared: 90, setup: (*liveGen).manyHolders},
 	{Name: "many leases", sessions: 3, locks: 36, acquires: 40, advance: 2, shared: 40, setup: (*liveGen).manyLeases},
 	{Name: "long cycle", sessions: 20, locks: 20, acquires: 80, advance: 2, shared: 30, setup: (*liveGen).longCycle},
@@ -73,6 +76,12 @@ var LiveProfiles = []LiveProfile{
 		finishes: 30, setup: (*liveGen).restlessSets},
 	{Name: "set enters a pool", sessions: 9, locks: 4, acquires: 150, advance: 4, shared: 70, limits: []uint32{2, 3},
 		sets: 50, finishes: 30, setup: (*liveGen).setEntersPool},
+	{Name: "resized pools", sessions: 12, locks: 4, acquires: 300, advance: 2, shared: 80,
+		limits: []uint32{0, 1, 2, 3, 4, math.MaxUint32}, sets: 15, finishes: 10, resizes: 25},
+	{Name: "resized sets", sessions: 7, locks: 4, acquires: 100, advance: 10, shared: 60, minHold: 20,
+		limits: []uint32{0, 1, 2, 3}, skips: 15, sets: 70, finishes: 30, resizes: 25, setup: (*liveGen).resizeGivesTurn},
+	{Name: "crowded pool", sessions: 16, locks: 4, acquires: 150, advance: 3, shared: 75,
+		limits: []uint32{1, 2, 4, math.MaxUint32}, sets: 30, finishes: 10, resizes: 15, setup: (*liveGen).crowdedPool},
 }
 
 // Commands returns a log of a few hundred commands, including reads, with non-decreasing times. A
@@ -151,6 +160,9 @@ func (g *liveGen) step() {
 	}
 	if g.percent(g.p.finishes + g.p.skips/7) {
 		g.finishJob()
+	}
+	if g.percent(g.p.resizes) {
+		g.resize()
 	}
 
 	total := g.p.acquires

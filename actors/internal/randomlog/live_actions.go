@@ -216,7 +216,12 @@ func (g *liveGen) inspect(c *client) {
 		&pb.GetLockRequest{Lock: g.lock()},
 		&pb.GetSessionRequest{SessionId: c.id},
 		&pb.GetWaitChainRequest{SessionId: choose(g, g.clients...).id},
-		&pb.ListLocksRequest{Prefix: choose(g, "", "L", "L1"), Contended: g.percent(30), PageSize: pageSize},
+		&pb.ListLocksRequest{
+			Prefix:    choose(g, "", "L", "L1"),
+			Contended: g.percent(30),
+			Sized:     g.percent(2 * g.p.resizes),
+			PageSize:  pageSize,
+		},
 		&pb.ListSessionsRequest{Prefix: choose(g, "", "a", "a/", "b"), PageSize: pageSize})
 	g.send(user, req)
 }

@@ -14,7 +14,7 @@ const never = time.Duration(math.MaxInt64)
 // Live models a live engine (E4, N). It is not safe for concurrent use.
 //
 // It omits what the rules leave to the implementation. Responses have no error messages, revisions
-// or cycles (see [Live.CheckCycle]), lists are not paginated, and there are no events.
+// or cycles (see [Live.CheckCycle]), lists are not paginated, and the only event is Resized.
 type Live struct {
 	// Reached counts how often each special case of the rules has applied, so that a test can
 	// verify its own coverage.
@@ -23,6 +23,9 @@ type Live struct {
 	Granted []string
 	// Deadlocks has one element for each victim of the last command, in order.
 	Deadlocks []*Deadlock
+	// Resized is the event of the last command, without its revision and time, if that was a
+	// successful Resize.
+	Resized *pb.Event
 
 	now      time.Duration // all times are offsets from engine time 0
 	sessions []*session    // oldest first
@@ -31,6 +34,8 @@ type Live struct {
 	minHolds []*claim      // ended leases that still block their lock (N10)
 	records  map[string]record
 	values   map[lockKey]string
+	sizes    map[string]storedSize
+	limits   map[string]uint32 // those that the locks remember (N16)
 	floor    int64
 	lastAge  int64
 
@@ -96,6 +101,8 @@ func NewLive() *Live {
 		Reached: map[string]int{},
 		records: map[string]record{},
 		values:  map[lockKey]string{},
+		sizes:   map[string]storedSize{},
+		limits:  map[string]uint32{},
 	}
 }
 
@@ -104,6 +111,7 @@ func NewLive() *Live {
 func (m *Live) Apply(cmd *pb.Command) *pb.Response {
 	m.Granted = nil
 	m.Deadlocks = nil
+	m.Resized = nil
 	m.advance(time.Duration(cmd.Time))
 	switch kind := cmd.Kind.(type) {
 	case *pb.Command_Request:

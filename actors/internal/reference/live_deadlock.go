@@ -11,11 +11,14 @@ import (
 // Limits on AcquireResponse.cycle.
 const (
 	maxCycleEdges = 16
-	maxCycles     = 4 // each time that a request is queued
+	maxCycles     = 4 // each time that a request is queued, and for each resize
 )
 
 // A Deadlock is the wait-for graph of the stuck sessions at the moment a victim was chosen.
 type Deadlock struct {
+	// ClosedBy is the event of the resize that caused the deadlock, or nil (N16).
+	ClosedBy *pb.Event
+
 	victim   string
 	edges    []edge
 	hasCycle bool // the victim is one of the first maxCycles of its search
@@ -76,8 +79,7 @@ func (m *Live) resolveDeadlocks(requester *session) {
 			return
 		}
 
-		candidates := filter(m.sessions, func(s *session) bool { return members[s.info.Id] })
-		victim := candidates[len(candidates)-1] // the youngest
+		victim := m.youngest(members)
 		m.note("N8 victim is the requester", victim == requester)
 		m.note("N8 younger bystander is spared", m.hasYoungerAhead(victim))
 		m.note("N8 victim waits for a semaphore", victim.queued.limit > 0)
@@ -86,13 +88,11 @@ func (m *Live) resolveDeadlocks(requester *session) {
 		m.note("N8 several victims", n == 2)
 		m.note("N8 more than 4 victims", n > maxCycles)
 
-		victim.last.deadlock = &Deadlock{victim: victim.info.Id, edges: edges, hasCycle: n <= maxCycles}
-		m.Deadlocks = append(m.Deadlocks, victim.last.deadlock)
 		needs := map[string]uint32{}
 		for id := range members {
 			needs[id] = m.need(m.session(id).queued)
 		}
-		m.abort(victim, pb.AcquireStatus_ACQUIRE_STATUS_DEADLOCK)
+		m.abortVictim(victim, &Deadlock{edges: edges, hasCycle: n <= maxCycles})
 
 		for id := range members {
 			s := m.session(id)
@@ -101,6 +101,20 @@ func (m *Live) resolveDeadlocks(requester *session) {
 			m.note("N8 abort grants another candidate", s != requester && granted)
 		}
 	}
+}
+
+// youngest returns the youngest of the sessions with the given IDs (D4).
+func (m *Live) youngest(ids map[string]bool) *session {
+	candidates := filter(m.sessions, func(s *session) bool { return ids[s.info.Id] })
+	return candidates[len(candidates)-1]
+}
+
+// abortVictim records s as the victim of d, and aborts it (N8).
+func (m *Live) abortVictim(s *session, d *Deadlock) {
+	d.victim = s.info.Id
+	s.last.deadlock = d
+	m.Deadlocks = append(m.Deadlocks, d)
+	m.abort(s, pb.AcquireStatus_ACQUIRE_STATUS_DEADLOCK)
 }
 
 // hasYoungerAhead reports whether a session that is younger than s is queued ahead of it.

@@ -18,7 +18,7 @@ func (m *Live) record(lock string) record {
 	return record{m.floor, m.floor}
 }
 
-// compatible reports whether c could hold its lock now (L1, N10, N11).
+// compatible reports whether c could hold its lock now (L1, N10, N11, N16).
 func (m *Live) compatible(c *claim) bool {
 	if len(onLock(m.minHolds, c.lock)) > 0 {
 		m.note("N10 minimum hold blocks", true)
@@ -30,7 +30,8 @@ func (m *Live) compatible(c *claim) bool {
 			return false
 		}
 	}
-	full := c.limit > 0 && uint32(len(holders)) >= c.limit
+	full := uint32(len(holders)) >= m.limitInForce(c)
+	m.note("N16 size blocks below the limit", full && uint32(len(holders)) < c.limit)
 	m.note("N11 limit blocks", full)
 	return !full
 }
@@ -73,6 +74,7 @@ func (m *Live) grant(c *claim) {
 			slot++
 		}
 		c.slot = &slot
+		m.note("N16 slot above the limit", slot >= c.limit)
 		m.note("N11 slot fills a gap",
 			slices.ContainsFunc(holders, func(h *claim) bool { return h.slot != nil && *h.slot > slot }))
 	}
@@ -157,7 +159,7 @@ func (m *Live) inUse(lock string) bool {
 	return len(onLock(m.leases, lock)) > 0 || len(onLock(m.queue, lock)) > 0 || len(onLock(m.minHolds, lock)) > 0
 }
 
-// dropLocks deletes the record of each listed lock that is idle (E4).
+// dropLocks deletes the record of each listed lock that is idle and has no size (E4, N16).
 func (m *Live) dropLocks(locks []string) {
 	hasValues := map[string]bool{}
 	for key := range m.values {
@@ -166,10 +168,13 @@ func (m *Live) dropLocks(locks []string) {
 	for _, lock := range locks {
 		m.note("E4 value prevents a drop", !m.inUse(lock) && hasValues[lock])
 		m.note("E4 minimum hold prevents a drop", len(onLock(m.minHolds, lock)) > 0)
-		if !m.inUse(lock) && !hasValues[lock] {
+		m.note("N16 size prevents a drop", !m.inUse(lock) && m.size(lock) != nil)
+		if !m.inUse(lock) && !hasValues[lock] && m.size(lock) == nil {
+			m.note("N16 drop forgets the limit", m.limits[lock] > 0)
 			m.note("E4 drop raises the floor", m.record(lock).counter > m.floor)
 			m.floor = max(m.floor, m.record(lock).counter)
 			delete(m.records, lock)
+			delete(m.limits, lock)
 		}
 	}
 }

@@ -43,6 +43,8 @@ func (m *Live) dispatch(cmd *pb.Command) *pb.Response {
 		return m.revoke(op.Revoke)
 	case *pb.Request_RevokeSession:
 		return m.revokeSession(op.RevokeSession)
+	case *pb.Request_Resize:
+		return m.resize(cmd.User, op.Resize)
 	case *pb.Request_MarkDone:
 		return m.markDone(op.MarkDone)
 	case *pb.Request_Write:
@@ -101,6 +103,8 @@ func invalidField(req *pb.Request) string {
 		return checkLease(op.Revoke.Lock, op.Revoke.Token)
 	case *pb.Request_RevokeSession:
 		return checkSession(op.RevokeSession)
+	case *pb.Request_Resize:
+		return checkName("lock", op.Resize.Lock)
 	case *pb.Request_MarkDone:
 		return cmp.Or(checkLease(op.MarkDone.Lock, op.MarkDone.Token), checkOnce(op.MarkDone.Once))
 	case *pb.Request_Write:

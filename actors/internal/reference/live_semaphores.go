@@ -1,26 +1,34 @@
 package reference
 
 import (
-	"math"
 	"slices"
 
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// need returns the number of holders that keep a queued request waiting (N11).
+// need returns the number of holders that keep a queued request waiting (N11, N16).
 func (m *Live) need(waiter *claim) uint32 {
 	requests := onLock(m.queue, waiter.lock)[:m.position(waiter)]
 	isExclusive := func(c *claim) bool { return c.mode != pb.Mode_MODE_SHARED }
 	if slices.ContainsFunc(requests, isExclusive) || slices.ContainsFunc(onLock(m.leases, waiter.lock), isExclusive) {
 		return 1
 	}
-	need := uint32(math.MaxUint32)
+	need := uint32(unbounded)
 	for _, c := range requests {
-		if c.limit > 0 {
-			need = min(need, c.limit)
+		if !m.isPaused(c) {
+			need = min(need, m.limitInForce(c))
 		}
 	}
 	return need
+}
+
+// needs returns the need of each of the given queued requests.
+func (m *Live) needs(waiters []*claim) map[*claim]uint32 {
+	needs := map[*claim]uint32{}
+	for _, w := range waiters {
+		needs[w] = m.need(w)
+	}
+	return needs
 }
 
 // holdersAmong returns the leases on lock whose sessions have one of the given queued requests.
@@ -84,6 +92,10 @@ func (m *Live) listedHolders(lock string, limit int) []*claim {
 func (m *Live) traceLock(name string, limit int) *pb.Lock {
 	lock := m.describeLock(name, limit)
 	circular := m.circular(name)
+	if size := m.size(name); size != nil && len(circular) > 0 {
+		m.note("N16 circular holder of a paused pool", *size == 0)
+		m.note("N16 circular holder above the limit 1", *size > 1 && m.limits[name] == 1)
+	}
 	lock.Holders = nil
 	for _, c := range m.listedHolders(name, limit) {
 		holder := m.describeHolder(c)

@@ -110,15 +110,20 @@ func (m *Live) arrive(r *acquisition) {
 // takeTurns lets the sets take their turns, until no set is compatible at the head of a queue.
 func (m *Live) takeTurns() {
 	for {
-		ready := filter(m.queue, func(c *claim) bool {
-			return c.request.isSet() && m.position(c) == 1 && m.compatible(c)
-		})
+		ready := m.readySets()
 		if len(ready) == 0 {
 			return
 		}
 		m.note("N15 several sets have their turn", len(ready) > 1)
 		m.takeTurn(ready[0]) // the queue is in the order of numbers
 	}
+}
+
+// readySets returns the queued claims of the sets whose turn is due.
+func (m *Live) readySets() []*claim {
+	return filter(m.queue, func(c *claim) bool {
+		return c.request.isSet() && m.position(c) == 1 && m.compatible(c)
+	})
 }
 
 // takeTurn handles the turn of the set that is queued with c.
@@ -159,6 +164,7 @@ func (m *Live) takeInOrder(r *acquisition) {
 		}
 		m.note("N15 takes a lock ahead of its queue", len(onLock(m.queue, c.lock)) > 0)
 		m.note("N15 takes a lock while queued", r.session.waiting())
+		m.rememberLimit(c)
 		m.grant(c)
 	}
 }
@@ -195,6 +201,10 @@ func (m *Live) reach(c *claim) bool {
 // wait queues c, which is a move if its set is queued elsewhere, and then resolves deadlocks.
 func (m *Live) wait(c *claim) {
 	r := c.request
+	atIdlePause := r.isSet() && m.isPaused(c) && !m.inUse(c.lock)
+	m.note("N16 set arrives at an idle paused pool", atIdlePause && !r.session.waiting())
+	m.note("N16 set moves to an idle paused pool", atIdlePause && r.session.waiting())
+	m.note("N16 set keeps at an idle paused pool", atIdlePause && len(r.taken()) > 0)
 	if r.session.waiting() {
 		r.moves++
 		m.leaveQueue(r.session)
@@ -202,6 +212,7 @@ func (m *Live) wait(c *claim) {
 	r.status = pb.AcquireStatus_ACQUIRE_STATUS_QUEUED
 	r.lock = c.lock
 	c.since = r.since
+	m.rememberLimit(c)
 
 	replaces := m.replace(c)
 	if !replaces {
@@ -214,10 +225,7 @@ func (m *Live) wait(c *claim) {
 // takePlace queues c by its number, or at the end if its place would leave a session stuck.
 func (m *Live) takePlace(c *claim) {
 	behind := filter(onLock(m.queue, c.lock), func(w *claim) bool { return w.number > c.number })
-	needs := map[*claim]uint32{}
-	for _, w := range behind {
-		needs[w] = m.need(w)
-	}
+	needs := m.needs(behind)
 	m.enqueue(c)
 	if !slices.ContainsFunc(behind, func(w *claim) bool { return m.need(w) < needs[w] }) {
 		return

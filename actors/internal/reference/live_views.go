@@ -47,7 +47,8 @@ func (m *Live) listLocks(req *pb.ListLocksRequest) *pb.Response {
 	for _, name := range slices.Sorted(maps.Keys(m.records)) {
 		contended := len(onLock(m.queue, name)) > 0
 		matches := strings.HasPrefix(name, req.Prefix) && (contended || !req.Contended)
-		if matches && m.inUse(name) {
+		listed := m.size(name) != nil || m.inUse(name) && !req.Sized
+		if matches && listed {
 			resp.Locks = append(resp.Locks, m.describeLock(name, maxSummary))
 		}
 	}
@@ -127,6 +128,7 @@ func (m *Live) describeAcquire(r *acquisition, req *pb.AcquireRequest) *pb.Acqui
 		resp.HolderCount = lock.HolderCount
 		resp.WaiterCount = lock.WaiterCount
 		resp.MinHold = lock.MinHold
+		resp.Size = lock.Size
 	case pb.AcquireStatus_ACQUIRE_STATUS_REPLACED:
 		resp.Latest = m.highestVersion(c.lock)
 		resp.RecordedLatest = m.recordedVersion(c.lock)
@@ -144,9 +146,12 @@ func (m *Live) describeLock(name string, limit int) *pb.Lock {
 		LastToken:   m.record(name).counter,
 		HolderCount: uint32(len(holders)),
 		WaiterCount: uint32(len(waiters)),
+		Limit:       m.limits[name],
 	}
-	if len(holders) > 0 {
-		lock.Limit = holders[0].limit
+	if size, ok := m.sizes[name]; ok {
+		lock.Size = &size.slots
+		lock.ResizedBy = size.user
+		lock.ResizedAgo = durationpb.New(m.now - size.since)
 	}
 	for _, c := range first(holders, limit) {
 		lock.Holders = append(lock.Holders, m.describeHolder(c))
@@ -189,7 +194,13 @@ func (m *Live) describeRequested(s *session) (locks []*pb.RequestedLock) {
 		} else if m.busy(c) {
 			state = pb.RequestedLock_STATE_BUSY
 		}
-		locks = append(locks, &pb.RequestedLock{Lock: c.lock, Mode: c.mode, Limit: c.limit, State: state})
+		locks = append(locks, &pb.RequestedLock{
+			Lock:  c.lock,
+			Mode:  c.mode,
+			Limit: c.limit,
+			State: state,
+			Size:  m.size(c.lock),
+		})
 	}
 	return locks
 }

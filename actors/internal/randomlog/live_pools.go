@@ -1,0 +1,87 @@
+package randomlog
+
+import (
+	"math"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// resize stores a random size for a random lock, or removes its size.
+func (g *liveGen) resize() {
+	req := &pb.ResizeRequest{Lock: g.lock(), RequirePool: g.percent(30)}
+	if g.percent(75) {
+		req.Size = new(choose[uint32](g, 0, 0, 0, 1, 1, 1, 2, 2, 3, 5, 100, math.MaxUint32))
+	}
+	g.send(choose(g, "admin", "alice", ""), req)
+	if g.percent(30) {
+		g.send("viewer", &pb.GetLockRequest{Lock: req.Lock})
+	}
+}
+
+// crowdedPool builds cycles through a pool that are harmless while it is large or paused, and then
+// turns it down. The pool's holders wait for tables, whose holders wait for the pool.
+func (g *liveGen) crowdedPool() {
+	const pool = "L0"
+	limit := choose[uint32](g, 1, 2, 4, math.MaxUint32)
+	slot := &pb.Claim{Lock: pool, Mode: pb.Mode_MODE_SHARED, Limit: limit}
+	table := func(sharedPercent int) *pb.Claim {
+		claim := &pb.Claim{Lock: lockName(1 + g.rng.IntN(2))}
+		if g.percent(sharedPercent) {
+			claim.Mode = pb.Mode_MODE_SHARED
+			claim.Limit = choose[uint32](g, 0, 0, 2, 3)
+		}
+		return claim
+	}
+	roles := g.shuffledClients()
+	running, mover := roles[0], roles[1]
+	split := 2 + choose(g, 1, 2, 3, 7)
+	inside := roles[2:split]
+	outside := roles[split:choose(g, split+1, split+2, len(roles))]
+
+	g.send("admin", &pb.ResizeRequest{Lock: pool, Size: new(uint32(len(inside) + 1))})
+	g.sendAcquire(running, single(slot))
+	for _, c := range inside {
+		g.sendAcquire(c, single(slot))
+	}
+	if g.percent(40) {
+		g.send("admin", &pb.ResizeRequest{Lock: pool, Size: new(uint32(0))})
+	}
+	if g.percent(50) {
+		g.sendAcquire(mover, &pb.AcquireRequest{Locks: []*pb.Claim{slot, {Lock: "L3"}}})
+	}
+	for _, c := range outside {
+		if g.percent(25) { // max_queue makes the set keep its table
+			kept := table(90)
+			kept.MaxQueue = 100
+			g.sendAcquire(c, &pb.AcquireRequest{Locks: []*pb.Claim{kept, slot}})
+			continue
+		}
+		g.sendAcquire(c, single(table(90)))
+		g.sendAcquire(c, single(slot))
+	}
+	for _, c := range inside {
+		g.sendAcquire(c, single(table(30)))
+	}
+	g.send("viewer", &pb.GetWaitChainRequest{SessionId: inside[0].id})
+	g.send("admin", &pb.ResizeRequest{Lock: pool, Size: choose(g, nil, new(uint32(1)), new(uint32(1)), new(uint32(2)))})
+}
+
+// resizeGivesTurn removes the size of a pool whose waiters name different limits. The first is a
+// set, which then has its turn, while the lower limit of the second closes a deadlock (N16).
+func (g *liveGen) resizeGivesTurn() {
+	const pool, table, other = "L0", "L1", "L2"
+	slot := func(limit uint32) *pb.Claim { return &pb.Claim{Lock: pool, Mode: pb.Mode_MODE_SHARED, Limit: limit} }
+	roles := g.shuffledClients()
+	inside, outside, mover := roles[0], roles[1], roles[2]
+
+	g.sendAcquire(inside, single(slot(3)))
+	g.send("admin", &pb.ResizeRequest{Lock: pool, Size: new(uint32(0))})
+	g.sendAcquire(mover, &pb.AcquireRequest{Locks: []*pb.Claim{slot(3), {Lock: other}}})
+	g.sendAcquire(outside, &pb.AcquireRequest{Lock: table})
+	g.sendAcquire(outside, single(slot(1)))
+	g.sendAcquire(inside, &pb.AcquireRequest{Lock: table})
+	if g.percent(50) { // the set then moves at its turn
+		g.sendAcquire(roles[3], &pb.AcquireRequest{Lock: other})
+	}
+	g.send("admin", &pb.ResizeRequest{Lock: pool})
+}
