@@ -46,7 +46,8 @@ class Lease:
         lock: The name of the lock.
         token: The fencing token, which increases with every grant of the lock (Q2).
         shared: Whether other sessions can hold the lock at the same time.
-        slot: The semaphore slot, counting from 0, or None without a limit (N11).
+        slot: The semaphore slot, counting from 0, or None without a limit (N11). It can reach or
+            exceed the limit if an admin has stored a larger size (N16).
         scope: The name under which an external store should compare tokens (P3).
         lost: An event that is set, and never cleared, when the work must stop or the lease is
             released.

@@ -20,7 +20,8 @@ class Lock:
     Attributes:
         name: The name of the lock.
         shared: Allow other shared holders (L1).
-        limit: Use the lock as a semaphore with this many slots. Implies shared (N11).
+        limit: Use the lock as a semaphore with this many slots. Implies shared (N11). A size that
+            an admin has stored for the lock replaces this number (N16).
         min_hold: Keep an exclusive lock unavailable for this many seconds from the grant (N10).
             It limits how often a job starts. To run a job once per period, use once.
         max_queue: Raise LockedError instead of waiting at a position above this. 0 is no limit.

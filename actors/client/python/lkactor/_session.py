@@ -432,7 +432,9 @@ class Session:
                 raise error
             if status == QUEUED:
                 nesting = await self._find_nesting(wait, request, result.response, respond_by)
-                nesting = nesting or await self._find_conflict(wait, request, respond_by)
+                if nesting:
+                    raise errors.AlreadyHeldError(_with_size(nesting, result.response))
+                nesting = await self._find_conflict(wait, request, respond_by)
                 nesting = nesting or await self._find_blocked_task(wait, request, respond_by)
                 if nesting:
                     raise errors.AlreadyHeldError(nesting)
@@ -474,7 +476,7 @@ class Session:
                 with suppress(errors.UnavailableError):
                     nesting = await self._find_nesting(wait, request, queued, min(deadline, now() + REFRESH_TIMEOUT))
                     if nesting:
-                        raise errors.AlreadyHeldError(nesting)
+                        raise errors.AlreadyHeldError(_with_size(nesting, queued))
                     checked = request.lock_of(queued)
         raise self._blame(job, _locked_error(request.lock_of(queued).name, queued))
 
@@ -1006,7 +1008,19 @@ def _locked_error(lock: str, response: Message) -> errors.LockedError:
         holders = (state.min_hold,)
         relation = "in the minimum hold of"
     names = ", ".join(map(str, holders))
-    return errors.LockedError(f"lock {lock!r} is {relation} {names}", lock, holders)
+    # A paused pool makes jobs wait even if it has no holder.
+    condition = f"{relation} {names}" if holders else "unavailable"
+    return errors.LockedError(_with_size(f"lock {lock!r} is {condition}", response), lock, holders)
+
+
+def _with_size(message: str, response: Message) -> str:
+    """Add the stored size of the response's lock to message, if it has one (N16)."""
+    size = response.get("size")
+    if size is None:
+        return message
+    if size == 0:
+        return f"{message}; an admin has paused the pool"
+    return f"{message}; an admin has set the pool's size to {size}"
 
 
 def _wait_edge(edge: Message) -> errors.WaitEdge:

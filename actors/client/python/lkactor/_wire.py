@@ -51,6 +51,7 @@ SHAPES = {
         "latest?": INTEGER,
         "recordedLatest?": INTEGER,
         **HOLDERS,
+        "size?": int,
         "cycle?": [{"waiter": SESSION, "lock": str, "blocker": SESSION}],
     },
     "GetSession": {"session": {"leases?": [{"lock": str}]}},

@@ -63,6 +63,7 @@ class LockedError(Error):
     """The lock was not granted in time.
 
     holders lists up to 10 holders. If a minimum hold blocks the lock, it lists the former holder.
+    It can be empty if an admin has paused the pool (N16).
     """
 
     def __init__(self, message: str, lock: str = "", holders: tuple[Holder, ...] = ()) -> None:
