@@ -3,6 +3,7 @@ package reference
 import (
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -183,7 +184,8 @@ func (m *Live) expire() {
 		m.note("N15 session ends while keeping", len(c.request.taken()) > 0)
 		m.dequeue(c)
 	}
-	for _, c := range filter(m.leases, expiring) {
+	// The order decides which lock the status ENDED of a set names.
+	for _, c := range inNameOrder(filter(m.leases, expiring)) {
 		m.note("N4 lease expires before its session", !ending(c.session))
 		m.note("N9 revoked lease expires before its session", c.revoked && !ending(c.session))
 		m.endLease(c)
@@ -208,6 +210,11 @@ func (m *Live) session(id string) *session {
 
 func onLock(claims []*claim, lock string) []*claim {
 	return filter(claims, func(c *claim) bool { return c.lock == lock })
+}
+
+// inNameOrder returns a copy of claims that is sorted by lock.
+func inNameOrder(claims []*claim) []*claim {
+	return slices.SortedStableFunc(slices.Values(claims), func(a, b *claim) int { return strings.Compare(a.lock, b.lock) })
 }
 
 func ownedBy(claims []*claim, s *session) []*claim {

@@ -2,7 +2,6 @@ package reference
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -38,8 +37,7 @@ func (m *Live) compatible(c *claim) bool {
 
 // advanceQueues applies Q3 to every lock, in name order (N3).
 func (m *Live) advanceQueues() {
-	byLock := func(a, b *claim) int { return strings.Compare(a.lock, b.lock) }
-	for _, c := range slices.SortedFunc(slices.Values(m.queue), byLock) {
+	for _, c := range inNameOrder(m.queue) {
 		m.advanceQueue(c.lock)
 	}
 }
