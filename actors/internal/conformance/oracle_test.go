@@ -14,13 +14,17 @@ import (
 
 // TestN11_ExactlyTheDeadlocksAreBroken checks the engine against an oracle that knows nothing of
 // cycles or needs. After each command, every session must be able to finish. Just before its abort,
-// a victim must not be.
+// a victim must not be. A paused pool counts as one that will get room for all its jobs (N16).
 func TestN11_ExactlyTheDeadlocksAreBroken(t *testing.T) {
 	t.Parallel()
 	victims := 0
 	cycles := uint64(0)
 	checkLiveLogs(t, 70, func(log []*pb.Command) error {
-		o := oracle{holders: map[string][]lease.Entry{}, waiters: map[string][]lease.Entry{}}
+		o := oracle{
+			holders: map[string][]lease.Entry{},
+			waiters: map[string][]lease.Entry{},
+			sizes:   map[string]uint32{},
+		}
 		var err error
 		m := machine.NewLive()
 		m.Observe(machine.Observer{Event: func(e *lease.Event) {
@@ -29,6 +33,9 @@ func TestN11_ExactlyTheDeadlocksAreBroken(t *testing.T) {
 				if !slices.Contains(o.neverFinish(), e.Client.ID) {
 					err = errors.Join(err, fmt.Errorf("victim %s could have finished", e.Client.ID))
 				}
+			}
+			if size, ok := o.sizes[e.Lock]; ok && e.Type == lease.EventGranted && e.Limit != 0 && e.Limit != size {
+				err = errors.Join(err, fmt.Errorf("a lease records the limit %d under the size %d", e.Limit, size))
 			}
 			o.record(e)
 		}})
@@ -50,9 +57,10 @@ func TestN11_ExactlyTheDeadlocksAreBroken(t *testing.T) {
 	}
 }
 
-// An oracle has the holders and the queue of each lock.
+// An oracle has the holders, the queue and the stored size of each lock.
 type oracle struct {
 	holders, waiters map[string][]lease.Entry
+	sizes            map[string]uint32
 }
 
 func (o oracle) record(e *lease.Event) {
@@ -67,6 +75,10 @@ func (o oracle) record(e *lease.Event) {
 		o.holders[e.Lock] = append(o.holders[e.Lock], e.Entry)
 	case lease.EventLeaseEnded:
 		o.holders[e.Lock] = slices.DeleteFunc(o.holders[e.Lock], isOwn)
+	case lease.EventSizeSet:
+		o.sizes[e.Lock] = e.Detail.Size.Slots
+	case lease.EventSizeRemoved:
+		delete(o.sizes, e.Lock)
 	}
 }
 
@@ -84,7 +96,7 @@ func (o oracle) neverFinish() []string {
 	for moved := true; moved; {
 		moved = false
 		for lock, queue := range queues {
-			if len(queue) > 0 && canJoin(queue[0], slices.DeleteFunc(slices.Clone(o.holders[lock]), hasFinished)) {
+			if len(queue) > 0 && o.canJoin(queue[0], slices.DeleteFunc(slices.Clone(o.holders[lock]), hasFinished)) {
 				delete(waiting, queue[0].Client.ID)
 				queues[lock] = queue[1:]
 				moved = true
@@ -94,11 +106,15 @@ func (o oracle) neverFinish() []string {
 	return slices.Sorted(maps.Keys(waiting))
 }
 
-// canJoin reports whether a request can be granted beside the given holders (L1, N11).
-func canJoin(request lease.Entry, holders []lease.Entry) bool {
+// canJoin reports whether a request can be granted beside the given holders (L1, N11, N16).
+func (o oracle) canJoin(request lease.Entry, holders []lease.Entry) bool {
 	if len(holders) == 0 {
 		return true
 	}
-	hasRoom := request.Limit == 0 || len(holders) < int(request.Limit)
+	limit := request.Limit
+	if size, ok := o.sizes[request.Lock]; ok && limit > 0 {
+		limit = size
+	}
+	hasRoom := limit == 0 || uint32(len(holders)) < limit
 	return request.Mode == lease.Shared && holders[0].Mode == lease.Shared && hasRoom
 }

@@ -46,7 +46,7 @@ func TestN11_OneSetPerSessionNeverDeadlocks(t *testing.T) {
 	t.Parallel()
 	var total jobCounts
 	for _, seed := range seeds(15) {
-		if err := runJobs(seed, 0, &total); err != nil {
+		if err := runJobs(seed, jobMix{}, &total); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
 		if total.victims > 0 {
@@ -64,7 +64,7 @@ func TestN15_JobsThatDiscoverLocksFinish(t *testing.T) {
 	t.Parallel()
 	var total jobCounts
 	for _, seed := range seeds(15) {
-		if err := runJobs(seed, 25, &total); err != nil {
+		if err := runJobs(seed, jobMix{discover: 25}, &total); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
 	}
@@ -74,15 +74,21 @@ func TestN15_JobsThatDiscoverLocksFinish(t *testing.T) {
 	}
 }
 
-type jobCounts struct {
-	victims   int
-	exhausted int // the sets that have moved 16 times
+// A jobMix has the probabilities, in percent, of what happens in a step of [runJobs].
+type jobMix struct {
+	discover int // a job that has its locks acquires more
+	resize   int // an admin resizes a lock
 }
 
-// runJobs runs random jobs, each with a session and a set of its own, until all have ended. With
-// the probability discover, in percent, a job that has its locks acquires more. The clock stands
-// still, so no expiry can help a waiter.
-func runJobs(seed uint64, discover int, counts *jobCounts) error {
+type jobCounts struct {
+	victims     int
+	exhausted   int // the sets that have moved 16 times
+	standstills int // the times that all jobs waited for the end of a pause
+}
+
+// runJobs runs random jobs, each with a session and a set of its own, until all have ended. The
+// clock stands still, so no expiry can help a waiter.
+func runJobs(seed uint64, mix jobMix, counts *jobCounts) error {
 	const jobs, maxOpen = 200, 40
 	rng := rand.New(rand.NewPCG(seed, 0))
 	d := newDriver()
@@ -111,7 +117,10 @@ func runJobs(seed uint64, discover int, counts *jobCounts) error {
 		running, waiting := d.sessions()
 		switch {
 		case len(running) == 0 && len(waiting) > 0:
-			return fmt.Errorf("step %d: sessions wait forever: %v", step, waiting)
+			if !d.endPauses() {
+				return fmt.Errorf("step %d: sessions wait forever: %v", step, waiting)
+			}
+			counts.standstills++
 		case len(seqs) < jobs && len(running)+len(waiting) < maxOpen:
 			open := randomlog.Command(0, "", &pb.OpenSessionRequest{Name: "job"})
 			open.NewSessionId = fmt.Sprint("job", len(seqs))
@@ -119,7 +128,13 @@ func runJobs(seed uint64, discover int, counts *jobCounts) error {
 			acquire(open.NewSessionId, 1+rng.IntN(6))
 		case len(running) == 0:
 			return nil
-		case rng.IntN(100) < discover:
+		case mix.resize > 0 && rng.IntN(100) < mix.resize:
+			req := &pb.ResizeRequest{Lock: randomSet(rng, 1)[0].Lock}
+			if rng.IntN(4) > 0 {
+				req.Size = new(rng.Uint32N(6))
+			}
+			send(randomlog.Command(0, "", req))
+		case rng.IntN(100) < mix.discover:
 			acquire(running[rng.IntN(len(running))].Info.Id, 1+rng.IntN(2))
 		default:
 			id := running[rng.IntN(len(running))].Info.Id
@@ -178,14 +193,18 @@ func (d *driver) sessions() (running, waiting []*pb.Session) {
 	return running, waiting
 }
 
-// checkHeads returns an error if the first waiter of a lock is compatible with it (Q3).
+// checkHeads returns an error if the first waiter of a lock is compatible with it (Q3, N16).
 func (d *driver) checkHeads() error {
 	for _, lock := range d.do("", &pb.ListLocksRequest{Contended: true}).GetListLocks().Locks {
 		head := lock.Waiters[0]
 		free := lock.HolderCount == 0
 		shares := !free && head.Mode == pb.Mode_MODE_SHARED && lock.Holders[0].Lease.Mode == head.Mode
-		hasRoom := head.Limit == 0 || lock.HolderCount < head.Limit
-		if lock.MinHold == nil && (free || shares && hasRoom) {
+		limit := head.Limit
+		if lock.Size != nil {
+			limit = *lock.Size
+		}
+		hasRoom := head.Limit == 0 || lock.HolderCount < limit
+		if lock.MinHold == nil && (free || shares) && hasRoom {
 			return fmt.Errorf("the first waiter could have the lock: %v", lock)
 		}
 	}
@@ -193,7 +212,7 @@ func (d *driver) checkHeads() error {
 }
 
 // drain ends the minimum holds and closes the sessions that are not waiting, until none is left. It
-// returns an error if a session still waits then.
+// ends the pauses once nothing else moves, and returns an error if a session still waits then.
 func (d *driver) drain() error {
 	for {
 		for _, lock := range d.do("", &pb.ListLocksRequest{}).GetListLocks().Locks {
@@ -203,6 +222,9 @@ func (d *driver) drain() error {
 		}
 		running, waiting := d.sessions()
 		if len(running) == 0 && len(waiting) > 0 {
+			if d.endPauses() {
+				continue
+			}
 			return fmt.Errorf("sessions wait forever: %v", waiting)
 		}
 		if len(running) == 0 {
