@@ -57,12 +57,12 @@ func (m *Live) resize(user string, req *pb.ResizeRequest) *pb.Response {
 	m.note("N16 idle lock is known as a pool", req.RequirePool && previous == nil && !m.inUse(lock))
 
 	event := &pb.Event{Type: pb.EventType_EVENT_TYPE_SIZE_REMOVED, Lock: lock, User: user}
+	m.records[lock] = m.record(lock) // even a removal creates the record
 	delete(m.sizes, lock)
 	if req.Size != nil {
 		event.Type = pb.EventType_EVENT_TYPE_SIZE_SET
 		event.Size = req.Size
 		m.sizes[lock] = storedSize{slots: *req.Size, user: user, since: m.now}
-		m.records[lock] = m.record(lock)
 	}
 	m.Resized = event
 
