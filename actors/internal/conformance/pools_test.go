@@ -112,7 +112,7 @@ func TestN16_JobsFinishWhilePoolsAreResized(t *testing.T) {
 	t.Parallel()
 	var total jobCounts
 	for _, seed := range seeds(15) {
-		if err := runJobs(seed, jobMix{discover: 25, resize: 15}, &total); err != nil {
+		if err := runJobs(seed, jobMix{discover: 25, resize: 40}, &total); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
 	}

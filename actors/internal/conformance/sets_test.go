@@ -131,7 +131,7 @@ func runJobs(seed uint64, mix jobMix, counts *jobCounts) error {
 		case mix.resize > 0 && rng.IntN(100) < mix.resize:
 			req := &pb.ResizeRequest{Lock: randomSet(rng, 1)[0].Lock}
 			if rng.IntN(4) > 0 {
-				req.Size = new(rng.Uint32N(6))
+				req.Size = new([]uint32{0, 0, 1, 1, 2, 5}[rng.IntN(6)])
 			}
 			send(randomlog.Command(0, "", req))
 		case rng.IntN(100) < mix.discover:

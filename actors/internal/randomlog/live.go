@@ -77,9 +77,11 @@ var LiveProfiles = []LiveProfile{
 	{Name: "set enters a pool", sessions: 9, locks: 4, acquires: 150, advance: 4, shared: 70, limits: []uint32{2, 3},
 		sets: 50, finishes: 30, setup: (*liveGen).setEntersPool},
 	{Name: "resized pools", sessions: 12, locks: 4, acquires: 300, advance: 2, shared: 80,
-		limits: []uint32{0, 1, 2, 3, 4, math.MaxUint32}, sets: 15, finishes: 10, resizes: 25},
+		limits: []uint32{0, 1, 2, 3, 4, math.MaxUint32}, sets: 15, finishes: 10, resizes: 25,
+		setup: (*liveGen).abortSparesWaiter},
 	{Name: "resized sets", sessions: 7, locks: 4, acquires: 100, advance: 10, shared: 60, minHold: 20,
-		limits: []uint32{0, 1, 2, 3}, skips: 15, sets: 70, finishes: 30, resizes: 25, setup: (*liveGen).resizeGivesTurn},
+		limits: []uint32{0, 1, 2, 3}, skips: 15, sets: 70, finishes: 30, resizes: 25,
+		setup: func(g *liveGen) { choose(g, g.resizeGivesTurn, g.resizeGivesTurn, g.raiseGivesTurn)() }},
 	{Name: "crowded pool", sessions: 16, locks: 4, acquires: 150, advance: 3, shared: 75,
 		limits: []uint32{1, 2, 4, math.MaxUint32}, sets: 30, finishes: 10, resizes: 15, setup: (*liveGen).crowdedPool},
 }

@@ -6,6 +6,11 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// slotOf returns a claim on one slot of a semaphore.
+func slotOf(lock string, limit uint32) *pb.Claim {
+	return &pb.Claim{Lock: lock, Mode: pb.Mode_MODE_SHARED, Limit: limit}
+}
+
 // resize stores a random size for a random lock, or removes its size.
 func (g *liveGen) resize() {
 	req := &pb.ResizeRequest{Lock: g.lock(), RequirePool: g.percent(30)}
@@ -23,7 +28,7 @@ func (g *liveGen) resize() {
 func (g *liveGen) crowdedPool() {
 	const pool = "L0"
 	limit := choose[uint32](g, 1, 2, 4, math.MaxUint32)
-	slot := &pb.Claim{Lock: pool, Mode: pb.Mode_MODE_SHARED, Limit: limit}
+	slot := slotOf(pool, limit)
 	table := func(sharedPercent int) *pb.Claim {
 		claim := &pb.Claim{Lock: lockName(1 + g.rng.IntN(2))}
 		if g.percent(sharedPercent) {
@@ -70,18 +75,52 @@ func (g *liveGen) crowdedPool() {
 // set, which then has its turn, while the lower limit of the second closes a deadlock (N16).
 func (g *liveGen) resizeGivesTurn() {
 	const pool, table, other = "L0", "L1", "L2"
-	slot := func(limit uint32) *pb.Claim { return &pb.Claim{Lock: pool, Mode: pb.Mode_MODE_SHARED, Limit: limit} }
 	roles := g.shuffledClients()
 	inside, outside, mover := roles[0], roles[1], roles[2]
 
-	g.sendAcquire(inside, single(slot(3)))
+	g.sendAcquire(inside, single(slotOf(pool, 3)))
 	g.send("admin", &pb.ResizeRequest{Lock: pool, Size: new(uint32(0))})
-	g.sendAcquire(mover, &pb.AcquireRequest{Locks: []*pb.Claim{slot(3), {Lock: other}}})
+	g.sendAcquire(mover, &pb.AcquireRequest{Locks: []*pb.Claim{slotOf(pool, 3), {Lock: other}}})
 	g.sendAcquire(outside, &pb.AcquireRequest{Lock: table})
-	g.sendAcquire(outside, single(slot(1)))
+	g.sendAcquire(outside, single(slotOf(pool, 1)))
 	g.sendAcquire(inside, &pb.AcquireRequest{Lock: table})
 	if g.percent(50) { // the set then moves at its turn
 		g.sendAcquire(roles[3], &pb.AcquireRequest{Lock: other})
 	}
 	g.send("admin", &pb.ResizeRequest{Lock: pool})
+}
+
+// raiseGivesTurn makes room in a pool for a set that keeps its locks, which then closes a deadlock
+// at its next lock. The resize is not the cause of that deadlock (N15, N16).
+func (g *liveGen) raiseGivesTurn() {
+	const pool, table, next = "L0", "L1", "L2"
+	roles := g.shuffledClients()
+	running, mover, other := roles[0], roles[1], roles[2]
+
+	g.send("admin", &pb.ResizeRequest{Lock: pool, Size: new(uint32(1))})
+	g.sendAcquire(running, single(slotOf(pool, 2)))
+	g.sendAcquire(other, &pb.AcquireRequest{Lock: next})
+	g.sendAcquire(mover, &pb.AcquireRequest{Lock: table})
+	g.sendAcquire(mover, &pb.AcquireRequest{Locks: []*pb.Claim{slotOf(pool, 2), slotOf(next, 3)}})
+	g.sendAcquire(other, &pb.AcquireRequest{Lock: table})
+	g.send("admin", &pb.ResizeRequest{Lock: pool, Size: new(uint32(2))})
+}
+
+// abortSparesWaiter turns down a pool while two of its holders wait for a table. The second is
+// stuck only because of the first, so aborting that one raises its need, or lets it join the
+// table's holders (N11, N16).
+func (g *liveGen) abortSparesWaiter() {
+	const pool, table = "L0", "L1"
+	roles := g.shuffledClients()
+	first, second, outside, running := roles[0], roles[1], roles[2], roles[3]
+
+	for _, c := range []*client{first, second, running} {
+		g.sendAcquire(c, single(slotOf(pool, 3)))
+	}
+	g.sendAcquire(running, single(slotOf(table, 2)))
+	g.sendAcquire(outside, single(slotOf(table, 2)))
+	g.sendAcquire(outside, single(slotOf(pool, 3)))
+	g.sendAcquire(first, choose(g, single(slotOf(table, 1)), &pb.AcquireRequest{Lock: table}))
+	g.sendAcquire(second, single(slotOf(table, choose[uint32](g, 2, 2, 3))))
+	g.send("admin", &pb.ResizeRequest{Lock: pool, Size: new(choose[uint32](g, 1, 2))})
 }
