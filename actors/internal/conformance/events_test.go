@@ -69,6 +69,9 @@ func (s *eventState) apply(model *reference.Live, events []*pb.Event) error {
 			if want := deadlocks[0].ClosedBy; !proto.Equal(e.ClosedBy, want) {
 				return fmt.Errorf("event %d is closed by %v, want %v", e.Revision, e.ClosedBy, want)
 			}
+			if want := deadlocks[0].GrantsBefore; len(granted) != want {
+				return fmt.Errorf("event %d is a deadlock after %d grants, want %d", e.Revision, len(granted), want)
+			}
 			deadlocks = deadlocks[1:]
 		}
 		if e.Type == pb.EventType_EVENT_TYPE_GRANTED {

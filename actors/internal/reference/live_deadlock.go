@@ -18,6 +18,8 @@ const (
 type Deadlock struct {
 	// ClosedBy is the event of the resize that caused the deadlock, or nil (N16).
 	ClosedBy *pb.Event
+	// GrantsBefore is the number of grants that precede the abort in its command.
+	GrantsBefore int
 
 	victim   string
 	edges    []edge
@@ -112,6 +114,7 @@ func (m *Live) youngest(ids map[string]bool) *session {
 // abortVictim records s as the victim of d, and aborts it (N8).
 func (m *Live) abortVictim(s *session, d *Deadlock) {
 	d.victim = s.info.Id
+	d.GrantsBefore = len(m.Granted)
 	s.last.deadlock = d
 	m.Deadlocks = append(m.Deadlocks, d)
 	m.abort(s, pb.AcquireStatus_ACQUIRE_STATUS_DEADLOCK)
