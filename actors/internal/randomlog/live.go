@@ -78,10 +78,10 @@ var LiveProfiles = []LiveProfile{
 		sets: 50, finishes: 30, setup: (*liveGen).setEntersPool},
 	{Name: "resized pools", sessions: 12, locks: 4, acquires: 300, advance: 2, shared: 80,
 		limits: []uint32{0, 1, 2, 3, 4, math.MaxUint32}, sets: 15, finishes: 10, resizes: 25,
-		setup: (*liveGen).abortSparesWaiter},
+		setup: func(g *liveGen) { choose(g, g.abortSparesWaiter, g.abortSparesWaiter, g.raiseGivesTurn)() }},
 	{Name: "resized sets", sessions: 7, locks: 4, acquires: 100, advance: 10, shared: 60, minHold: 20,
 		limits: []uint32{0, 1, 2, 3}, skips: 15, sets: 70, finishes: 30, resizes: 25,
-		setup: func(g *liveGen) { choose(g, g.resizeGivesTurn, g.resizeGivesTurn, g.raiseGivesTurn)() }},
+		setup: (*liveGen).resizeGivesTurn},
 	{Name: "crowded pool", sessions: 16, locks: 4, acquires: 150, advance: 3, shared: 75,
 		limits: []uint32{1, 2, 4, math.MaxUint32}, sets: 30, finishes: 10, resizes: 15, setup: (*liveGen).crowdedPool},
 }

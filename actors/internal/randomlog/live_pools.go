@@ -84,9 +84,6 @@ func (g *liveGen) resizeGivesTurn() {
 	g.sendAcquire(outside, &pb.AcquireRequest{Lock: table})
 	g.sendAcquire(outside, single(slotOf(pool, 1)))
 	g.sendAcquire(inside, &pb.AcquireRequest{Lock: table})
-	if g.percent(50) { // the set then moves at its turn
-		g.sendAcquire(roles[3], &pb.AcquireRequest{Lock: other})
-	}
 	g.send("admin", &pb.ResizeRequest{Lock: pool})
 }
 
