@@ -138,6 +138,11 @@ func (l *ledger) enqueue(e *pb.Event) {
 	l.begin(e)
 }
 
+func (l *ledger) removeSize(lock string) {
+	isSize := func(e *pb.Event) bool { return e.Type == pb.EventType_EVENT_TYPE_SIZE_SET }
+	l.claims[lock] = slices.DeleteFunc(l.claims[lock], isSize)
+}
+
 // find returns the index of a claim that has the lock and the session of e, or -1.
 func (l *ledger) find(kind pb.EventType, e *pb.Event) int {
 	return slices.IndexFunc(l.claims[e.Lock], func(claim *pb.Event) bool {
@@ -166,6 +171,11 @@ func (l *ledger) apply(e *pb.Event) error {
 		l.enqueue(e)
 	case pb.EventType_EVENT_TYPE_MIN_HOLD_STARTED:
 		l.begin(e)
+	case pb.EventType_EVENT_TYPE_SIZE_SET:
+		l.removeSize(e.Lock)
+		l.begin(e)
+	case pb.EventType_EVENT_TYPE_SIZE_REMOVED:
+		l.removeSize(e.Lock)
 	case pb.EventType_EVENT_TYPE_REVOKED:
 		i := l.find(pb.EventType_EVENT_TYPE_GRANTED, e)
 		if i < 0 {
@@ -183,14 +193,16 @@ func (l *ledger) apply(e *pb.Event) error {
 	return nil
 }
 
-// String lists the queue, the holders and the minimum hold of each lock.
+// String lists the queue, the holders, the minimum hold and the size of each lock.
 func (l *ledger) String() string {
 	var text strings.Builder
 	for _, lock := range slices.Sorted(maps.Keys(l.claims)) {
 		byType := func(a, b *pb.Event) int { return cmp.Or(cmp.Compare(a.Type, b.Type), cmp.Compare(a.Token, b.Token)) }
 		for _, e := range slices.SortedStableFunc(slices.Values(l.claims[lock]), byType) {
 			fmt.Fprintf(&text, "%q %v %v token %d", lock, e.Type, e.Session, e.Token)
-			if e.Type != pb.EventType_EVENT_TYPE_MIN_HOLD_STARTED {
+			if e.Type == pb.EventType_EVENT_TYPE_SIZE_SET {
+				fmt.Fprintf(&text, " size %d by %q", e.GetSize(), e.User)
+			} else if e.Type != pb.EventType_EVENT_TYPE_MIN_HOLD_STARTED {
 				fmt.Fprintf(&text, " %v slot %d of %d revoked %t", e.Mode, e.GetSlot(), e.Limit, e.Revoked)
 				fmt.Fprintf(&text, " latest %d once %q", e.Latest, e.Once)
 			}
@@ -293,6 +305,9 @@ func ledgerOf(state []*pb.SnapshotRecord) *ledger {
 		if hold := lock.GetMinHold(); hold != nil {
 			const kind = pb.EventType_EVENT_TYPE_MIN_HOLD_STARTED
 			l.begin(&pb.Event{Type: kind, Lock: lock.Name, Session: hold.Session, Token: hold.Token})
+		}
+		if size := lock.GetSize(); size != nil {
+			l.begin(&pb.Event{Type: pb.EventType_EVENT_TYPE_SIZE_SET, Lock: lock.Name, Size: &size.Slots, User: size.User})
 		}
 	}
 	return l

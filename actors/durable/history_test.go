@@ -115,12 +115,17 @@ func TestE3_HistoryHasTheEventsOfWatch(t *testing.T) {
 
 // asWatched returns e without the fields that only the history has.
 func asWatched(e *pb.Event) *pb.Event {
-	return &pb.Event{
+	watched := &pb.Event{
 		Revision: e.Revision, Type: e.Type, Time: e.Time, Lock: e.Lock, Session: e.Session, Mode: e.Mode, Token: e.Token,
 		Slot: e.Slot, Cause: e.Cause, User: e.User, Cycle: e.Cycle, Key: e.Key, AcceptedToken: e.AcceptedToken,
 		Latest: e.Latest, Once: e.Once, Position: e.Position, Successor: e.Successor,
-		SetSize: e.SetSize, Partial: e.Partial,
+		SetSize: e.SetSize, Partial: e.Partial, Size: e.Size,
 	}
+	// Only the history names the acquire that closed a deadlock, but both name a resize.
+	if e.ClosedBy != nil && e.ClosedBy.Session == nil {
+		watched.ClosedBy = asWatched(e.ClosedBy)
+	}
+	return watched
 }
 
 // This is the control for the checks of the history.
