@@ -307,7 +307,8 @@ func ledgerOf(state []*pb.SnapshotRecord) *ledger {
 			l.begin(&pb.Event{Type: kind, Lock: lock.Name, Session: hold.Session, Token: hold.Token})
 		}
 		if size := lock.GetSize(); size != nil {
-			l.begin(&pb.Event{Type: pb.EventType_EVENT_TYPE_SIZE_SET, Lock: lock.Name, Size: &size.Slots, User: size.User})
+			const kind = pb.EventType_EVENT_TYPE_SIZE_SET
+			l.begin(&pb.Event{Type: kind, Lock: lock.Name, Size: &size.Slots, User: size.User})
 		}
 	}
 	return l

@@ -59,8 +59,13 @@ func TestLiveMatchesModel(t *testing.T) {
 // checkLiveLogs runs check on n logs of every profile.
 func checkLiveLogs(t *testing.T, n uint64, check func([]*pb.Command) error) {
 	t.Helper()
+	checkProfiles(t, n, randomlog.LiveProfiles, check)
+}
+
+func checkProfiles(t *testing.T, n uint64, profiles []randomlog.LiveProfile, check func([]*pb.Command) error) {
+	t.Helper()
 	for _, seed := range seeds(n) {
-		for _, p := range randomlog.LiveProfiles {
+		for _, p := range profiles {
 			if log, err := checkAndShrink(randomlog.Commands(seed, p), check); err != nil {
 				var text strings.Builder
 				for i, cmd := range log {

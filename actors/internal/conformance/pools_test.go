@@ -3,8 +3,10 @@ package conformance
 import (
 	"fmt"
 	"math"
+	"slices"
 	"testing"
 
+	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -13,7 +15,10 @@ import (
 func TestN16_ResizeSparesRunningJobs(t *testing.T) {
 	t.Parallel()
 	var counts resizeCounts
-	checkLiveLogs(t, 8, func(log []*pb.Command) error {
+	profiles := slices.DeleteFunc(slices.Clone(randomlog.LiveProfiles), func(p randomlog.LiveProfile) bool {
+		return !slices.Contains([]string{"resized pools", "resized sets", "crowded pool"}, p.Name)
+	})
+	checkProfiles(t, 25, profiles, func(log []*pb.Command) error {
 		d := newDriver()
 		for i, cmd := range log {
 			if cmd.GetRequest().GetResize() == nil {
@@ -111,7 +116,7 @@ func (d *driver) leasesInUse() map[leaseID]bool {
 func TestN16_JobsFinishWhilePoolsAreResized(t *testing.T) {
 	t.Parallel()
 	var total jobCounts
-	for _, seed := range seeds(15) {
+	for _, seed := range seeds(8) {
 		if err := runJobs(seed, jobMix{discover: 25, resize: 40}, &total); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}

@@ -214,7 +214,8 @@ func onLock(claims []*claim, lock string) []*claim {
 
 // inNameOrder returns a copy of claims that is sorted by lock.
 func inNameOrder(claims []*claim) []*claim {
-	return slices.SortedStableFunc(slices.Values(claims), func(a, b *claim) int { return strings.Compare(a.lock, b.lock) })
+	byLock := func(a, b *claim) int { return strings.Compare(a.lock, b.lock) }
+	return slices.SortedStableFunc(slices.Values(claims), byLock)
 }
 
 func ownedBy(claims []*claim, s *session) []*claim {
