@@ -17,6 +17,7 @@ class LockState:
         waiters: The sessions in the queue, next in line first, and limited like holders.
         waiter_count: The number of all waiters.
         min_hold: The former holder whose minimum hold keeps the lock unavailable, if any (N10).
+        size: The number of slots that an admin has stored, or None. 0 pauses the pool (N16).
     """
 
     name: str
@@ -25,6 +26,7 @@ class LockState:
     waiters: tuple[SessionInfo, ...]
     waiter_count: int
     min_hold: Holder | None
+    size: int | None = None
 
     @property
     def locked(self) -> bool:
@@ -42,6 +44,7 @@ def lock_state(name: str, message: Message) -> LockState:
         waiters=tuple(_session_info(w["session"]) for w in message.get("waiters", [])),
         waiter_count=message.get("waiterCount", 0),
         min_hold=_holder(hold["session"], hold["token"]) if hold else None,
+        size=message.get("size"),
     )
 
 

@@ -34,6 +34,7 @@ INTEGER = r"\d{1,20}"
 LEASE = {"lock": str, "token": INTEGER, "remaining?": r"-?\d+(\.\d+)?s"}
 SESSION = {"metadata?": dict}
 HOLDERS = {
+    "size?": int,
     "holders?": [{"session": SESSION, "lease": {"token": INTEGER}}],
     "minHold?": {"session": SESSION, "token": INTEGER},
 }
@@ -51,7 +52,6 @@ SHAPES = {
         "latest?": INTEGER,
         "recordedLatest?": INTEGER,
         **HOLDERS,
-        "size?": int,
         "cycle?": [{"waiter": SESSION, "lock": str, "blocker": SESSION}],
     },
     "GetSession": {"session": {"leases?": [{"lock": str}]}},

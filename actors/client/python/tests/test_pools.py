@@ -74,3 +74,9 @@ def test_slot_can_exceed_the_limit_of_the_job(server, client):
         server.await_counts("pool", 1, 1)
         resize(server, size=2)
         assert job.result(TIMEOUT) == (1, "pool#1")
+
+
+def test_get_lock_has_the_size(server, client):
+    assert client.get_lock("pool").size is None
+    resize(server, size=0)
+    assert client.get_lock("pool").size == 0
