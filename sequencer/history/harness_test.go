@@ -116,14 +116,14 @@ func (s *service) step(random *rand.Rand) {
 			token = max(1, e.Token-random.Int64N(2))
 		}
 	}
-	switch action := random.IntN(14); {
+	switch action := random.IntN(15); {
 	case id == "" || action < 2:
 		s.open(user, user+someNames[random.IntN(len(someNames))], time.Minute)
 	case action < 8:
 		s.acquire(id, []*pb.AcquireRequest{
 			{Lock: lock}, {Lock: lock}, {Lock: lock, NoWait: true}, {Lock: lock, Mode: pb.Mode_MODE_SHARED},
 			{Lock: lock, MinHold: durationpb.New(20 * time.Second), Ttl: durationpb.New(10 * time.Second)},
-			{Lock: lock, Limit: 2},
+			{Lock: lock, Mode: pb.Mode_MODE_SHARED, Limit: 2},
 		}[action-2])
 	default:
 		s.send(user, []proto.Message{
@@ -133,6 +133,7 @@ func (s *service) step(random *rand.Rand) {
 			&pb.RenewRequest{SessionId: id, Lock: lock, Token: token, Ttl: durationpb.New(9 * time.Second)},
 			&pb.WriteRequest{Lock: lock, Key: "k", Value: "secret", Token: token},
 			&pb.RevokeRequest{Lock: lock, Token: token, Force: random.IntN(2) == 0},
+			&pb.ResizeRequest{Lock: lock, Size: []*uint32{nil, new(uint32(0)), new(uint32(3))}[random.IntN(3)]},
 		}[action-8])
 	}
 }
@@ -202,9 +203,17 @@ func (s state) apply(t *testing.T, e *pb.Event) {
 	if e.Type == pb.EventType_EVENT_TYPE_MIN_HOLD_STARTED || e.Type == pb.EventType_EVENT_TYPE_MIN_HOLD_ENDED {
 		key[1] = "minimum hold"
 	}
+	sizeKey := [2]string{e.Lock, "size"}
 	switch e.Type {
 	case pb.EventType_EVENT_TYPE_GAP:
 		clear(s)
+	case pb.EventType_EVENT_TYPE_SIZE_SET:
+		if e.Repeated && s[sizeKey] != "" {
+			t.Errorf("a known size is repeated: %v", e)
+		}
+		s[sizeKey] = fmt.Sprint(*e.Size, " ", e.User)
+	case pb.EventType_EVENT_TYPE_SIZE_REMOVED:
+		delete(s, sizeKey)
 	case pb.EventType_EVENT_TYPE_QUEUED, pb.EventType_EVENT_TYPE_GRANTED, pb.EventType_EVENT_TYPE_MIN_HOLD_STARTED:
 		if e.Repeated && s[key] != "" {
 			t.Errorf("a known claim is repeated: %v", e)
