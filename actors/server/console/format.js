@@ -10,6 +10,9 @@ const invisible = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}\p{Default_Ignorable_Code_Point}\u28
 export const printable = (text) =>
   text.replace(invisible, (character) => `\\u{${character.codePointAt(0).toString(16)}}`);
 
+/** Quotes a word for a POSIX shell, unless it needs no quotes. */
+export const shellQuote = (word) => (/^[\w./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
+
 /** Converts an API duration string or a number to seconds. */
 export const seconds = (value) => parseFloat(value ?? 0);
 

@@ -1,10 +1,11 @@
-import { call } from "../api.js";
+import { call, redacted, seesCluster } from "../api.js";
 import { h } from "../dom.js";
 import { number } from "../format.js";
 import { href } from "../route.js";
 import { badge, card, columns, heading, muted, none, note, table } from "../ui/components.js";
 import { graph, lockNode, sessionNode } from "../ui/graph.js";
 import { lockLink, sessionLink, sessionOnHost } from "../ui/names.js";
+import { resizeAction, resizer } from "../ui/pools.js";
 import { when } from "../ui/problems.js";
 import { fullPage } from "../ui/states.js";
 
@@ -24,15 +25,15 @@ export function view(app, event) {
   }
   return [
     heading("Deadlock", { parent: { text: "Problems", href: href("problems") }, status: muted(when(event)) }),
-    columns(cycleCard(event), explanation(event)),
+    columns(cycleCard(event), explanation(app, event)),
   ];
 }
 
 // The cycle normally starts at the victim and leads back to it. However, the server truncates long
-// cycles, and if one acquire has many victims, the later ones have none.
+// cycles, and if one request has many victims, the later ones have none.
 function cycleCard({ session: victim, cycle }) {
   if (cycle.length === 0) {
-    return card("Cycle", null, note("One acquire caused many victims, and only the first ones have their cycle."));
+    return card("Cycle", null, note("One request caused many victims, and only the first ones have their cycle."));
   }
   const closed = cycle.at(-1).blocker.id === cycle[0].waiter.id && cycle[0].waiter.id !== "";
   return card(
@@ -66,13 +67,27 @@ function cycleGraph(victim, cycle, closed) {
   return graph("Cycle", new Map(steps.entries()), edges, { loop: closed });
 }
 
-function explanation({ session: victim, lock, cycle }) {
+const paragraph = (...text) => h("p", { class: "prose" }, text);
+
+// The server reports what closed a deadlock only if that was a resize. It redacts a pool that the
+// user may not see.
+function resizeCard(app, { lock, size, user }) {
+  const isHidden = lock === redacted && !seesCluster(app.user);
+  const action = isHidden ? " resized a pool outside your prefixes" : resizeAction(lock, size);
+  return card(
+    "Caused by a resize",
+    null,
+    paragraph(resizer(user), action, ". The pool's waiters then depended on holders that were waiting for them."),
+  );
+}
+
+function explanation(app, { session: victim, lock, cycle, closedBy }) {
   const waiters = cycle.map((_, i) => waiterAt(cycle, i));
   const members = new Map([victim, ...waiters].map((session) => [session.id, session]));
   members.delete("");
   const youngestFirst = [...members.values()].sort((a, b) => b.age - a.age);
-  const paragraph = (...text) => h("p", { class: "prose" }, text);
   return [
+    closedBy && resizeCard(app, closedBy),
     card(
       "Why this victim",
       null,

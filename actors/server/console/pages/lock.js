@@ -6,6 +6,7 @@ import { rootCallout } from "../ui/chain.js";
 import { badge, card, columns, heading, icon, none, note, omitted, table, tiles } from "../ui/components.js";
 import { lockMode, pageSize, revokedMark } from "../ui/lists.js";
 import { fullName, host, metadata, pastSessionLink, sessionLink, sessionOnHost } from "../ui/names.js";
+import { describeSize, hasSize, isPaused, isQueuePaused, requestMode, slotsOf } from "../ui/pools.js";
 import { allProblems, problemList } from "../ui/problems.js";
 import { clearMinHoldButton, revokeLeaseButton } from "../ui/revoke.js";
 import { hasVersion, skipsCard, wasSkipped, workColumns } from "../ui/skips.js";
@@ -14,6 +15,7 @@ import { endedBadly, timeline, timelineLegend } from "../ui/timeline.js";
 const problemsPerKind = 5;
 
 const isSet = (waiter) => waiter.setSize > 0;
+const hasSlot = (holder) => holder.lease.slot !== undefined;
 const isCircular = (holder) => holder.circular;
 const circularMark = (holder) => isCircular(holder) && [" ", badge("waiting", "circular")];
 
@@ -30,7 +32,7 @@ export async function load({ name }) {
   // another lock.
   const sessionId = lock.waiters[0]?.session.id;
   let chain;
-  if (sessionId) {
+  if (sessionId && !isQueuePaused(lock)) {
     chain = await call("GetWaitChain", { sessionId }).catch(ignore("not_found", "permission_denied"));
   }
   const first = chain?.links[0]?.lock;
@@ -42,6 +44,7 @@ export function view(app, { lock, intervals, problems, chain }) {
   const hasTimeline = intervals.length > 0 || lock.holderCount > 0 || lock.waiterCount > 0;
   // A job may have waited elsewhere before it joined this queue (N15).
   const longestWait = Math.max(...lock.waiters.map(({ waitedFor }) => seconds(waitedFor)));
+  const slots = slotsOf(lock);
   return [
     heading(fullName(lock.name), {
       parent: { text: "Locks", href: href("locks") },
@@ -51,9 +54,10 @@ export function view(app, { lock, intervals, problems, chain }) {
         h("a", { class: "button", href: href("session", { id: lock.waiters[0].session.id }) }, "Show wait chain"),
     }),
     chain && rootCallout(app, chain),
+    hasSize(lock) && sizeCallout(app, lock),
     lock.minHold && minHoldCallout(app, lock),
     tiles([
-      { label: "Holders", value: number(lock.holderCount) + (lock.limit ? ` of ${number(lock.limit)}` : "") },
+      { label: "Holders", value: number(lock.holderCount) + (slots === undefined ? "" : ` of ${number(slots)}`) },
       { label: "Waiters", value: number(lock.waiterCount) },
       { label: "Longest wait", value: lock.waiterCount ? duration(longestWait) : "–" },
       { label: "Last token", value: lock.lastToken },
@@ -68,6 +72,14 @@ export function view(app, { lock, intervals, problems, chain }) {
     ),
   ];
 }
+
+const sizeCallout = (app, lock) =>
+  h(
+    "section",
+    { class: "callout waiting", key: "size" },
+    icon("alert"),
+    h("div", {}, h("h2", {}, isPaused(lock) ? "Paused" : "Resized"), h("p", {}, describeSize(app, lock))),
+  );
 
 function minHoldCallout(app, lock) {
   const { session, remaining } = lock.minHold;
@@ -94,7 +106,7 @@ function holdersCard(app, lock) {
       ["Host", ({ session }) => host(session)],
       ["Metadata", ({ session }) => metadata(session), "optional"],
       ...workColumns(holders),
-      lock.limit > 0 && ["Slot", ({ lease }) => lease.slot ?? none(), "number"],
+      holders.some(hasSlot) && ["Slot", ({ lease }) => lease.slot ?? none(), "number"],
       ["Token", ({ lease }) => lease.token, "number"],
       ["Since", ({ heldFor }) => timeBefore(app, heldFor), "number"],
       ["Held for", ({ heldFor }) => duration(heldFor), "number"],
@@ -117,7 +129,7 @@ function queueCard(app, lock) {
       ["Host", ({ session }) => host(session)],
       ["Metadata", ({ session }) => metadata(session), "optional"],
       ...workColumns(waiters),
-      ["Mode", ({ mode, limit }) => (limit ? `semaphore of ${limit}` : enumText(mode)), "fit"],
+      ["Mode", (waiter) => requestMode(waiter, lock), "fit"],
       waiters.some(isSet) && ["Asked for", ({ setSize }) => count(setSize || 1, "lock"), "number"],
       ["Since", ({ waitedFor }) => timeBefore(app, waitedFor), "number"],
       ["Waiting for", ({ waitedFor }) => duration(waitedFor), "number"],

@@ -1,11 +1,12 @@
 import { call } from "../api.js";
 import { h } from "../dom.js";
-import { duration, number, seconds } from "../format.js";
+import { count, duration, number, seconds } from "../format.js";
 import { href } from "../route.js";
 import { chart } from "../ui/chart.js";
 import { clusterCard } from "../ui/cluster.js";
-import { badge, card, columns, heading, muted, none, note, table, tiles } from "../ui/components.js";
+import { badge, card, columns, heading, icon, muted, none, note, table, tiles } from "../ui/components.js";
 import { host, lockLink, pastSessionLink, sessionLink } from "../ui/names.js";
+import { hasSize, resumeHint, sizeBadge } from "../ui/pools.js";
 import { allProblems, problemList } from "../ui/problems.js";
 import { firstLock } from "../ui/states.js";
 
@@ -20,7 +21,7 @@ export const title = () => "Overview";
 
 export async function load() {
   const [stats, problems] = await Promise.all([call("GetStats"), call("ListProblems", { pageSize: problemsPerKind })]);
-  if (stats.totals) return { stats, problems, inUse: stats.totals.heldLocks };
+  if (stats.totals) return { stats, problems, inUse: stats.totals.heldLocks + stats.totals.pausedPools };
   const { locks } = await call("ListLocks", { pageSize: 1 });
   return { stats, problems, inUse: locks.length };
 }
@@ -35,12 +36,26 @@ export function view(app, { stats, problems, inUse }) {
   return [
     heading("Overview", { status: !stats.totals && muted("Totals and charts require a role on the empty prefix.") }),
     stats.totals && [
+      stats.totals.pausedPools > 0 && pausedCallout(stats.totals),
       totalTiles(stats),
       h("div", { class: "thirds activity", key: "thirds" }, charts(app, stats), clusterCard(app.cluster)),
     ],
     columns(inUse ? rootsCard(stats) : empty, problemsCard),
   ];
 }
+
+const pausedCallout = ({ pausedPools }) =>
+  h(
+    "p",
+    { class: "callout waiting", key: "paused" },
+    icon("alert"),
+    h(
+      "span",
+      {},
+      h("strong", {}, `${count(pausedPools, "pool")} paused. `),
+      ["To see who paused which, run ", h("code", {}, "lkactor pool list"), "."],
+    ),
+  );
 
 const totalTiles = ({ totals }) =>
   tiles([
@@ -83,6 +98,8 @@ function charts(app, { samples, samplePeriod }) {
   ];
 }
 
+const isPause = ({ holder, minHold }) => !holder && !minHold;
+
 const blockerKey = ({ holder, lock }) => holder?.session.id ?? `hold ${lock}`;
 
 const blockerLink = ({ holder, minHold, lock }) =>
@@ -91,13 +108,19 @@ const blockerLink = ({ holder, minHold, lock }) =>
 const otherHolders = ({ holderCount }) => holderCount > 1 && muted(` +${number(holderCount - 1)}`);
 
 function blockerName(blocker) {
+  if (isPause(blocker)) return badge("bad", "pause");
   if (blocker.minHold) return [badge("neutral", "minimum hold"), muted(" of "), blockerLink(blocker)];
   return [blockerLink(blocker), otherHolders(blocker)];
 }
 
-const blockerHost = ({ holder, minHold }) => host((holder ?? minHold).session);
+const blockerHost = (blocker) => (isPause(blocker) ? none() : host((blocker.holder ?? blocker.minHold).session));
 
-const blockerLock = ({ lock }) => lockLink(lock);
+const blockerLock = (blocker) => [
+  lockLink(blocker.lock),
+  hasSize(blocker) && !isPause(blocker) && [" ", sizeBadge(blocker)],
+];
+
+const pauseNote = ({ lock }) => note(lockLink(lock), " is paused. ", resumeHint(lock));
 
 const truncationNote = () =>
   note("Too many locks are contended to examine them all, so this list is incomplete. Search for a stuck job.");
@@ -110,7 +133,10 @@ function rootsCard({ roots, truncated }) {
   const unlessHidden = (cell) => {
     return (root) => (root.waitingFor ? none() : cell(root));
   };
-  const heldFor = ({ holder, minHold }) => (holder ? duration(holder.heldFor) : `${duration(minHold.remaining)} more`);
+  const heldFor = ({ holder, minHold }) => {
+    if (holder) return duration(holder.heldFor);
+    return minHold ? `${duration(minHold.remaining)} more` : none();
+  };
   const chain = ({ chainLength, chainStart }) => {
     const dots = Array.from({ length: Math.min(chainLength, maxChainDots) + 1 }, () => h("i", {}));
     const target = href("session", { id: chainStart.id });
@@ -128,6 +154,7 @@ function rootsCard({ roots, truncated }) {
         ["Longest wait", ({ longestWaitBehind }) => duration(longestWaitBehind), "number"],
         ["Chain", chain, "number"],
       ]),
+    roots.filter(isPause).map(pauseNote),
     truncated && truncationNote(),
   );
 }

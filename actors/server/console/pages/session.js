@@ -6,6 +6,7 @@ import { chainGraph, rootCallout } from "../ui/chain.js";
 import { badge, card, columns, facts, heading, muted, none, note, table } from "../ui/components.js";
 import { awaitedLocks, pageSize, pager, revokedMark, sessionState } from "../ui/lists.js";
 import { fullName, host, lockLink, name, sessionLink } from "../ui/names.js";
+import { isQueuePaused, requestMode } from "../ui/pools.js";
 import { allProblems, problemList } from "../ui/problems.js";
 import { revokeLeaseButton, revokeSessionButton } from "../ui/revoke.js";
 import { skipsCard } from "../ui/skips.js";
@@ -56,9 +57,11 @@ export function view(app, data) {
     return fullPage("session", "This session is not open", text);
   }
   const isWaiting = chain.links.length > 0;
+  const awaited = contended.filter((lock) => !isQueuePaused(lock));
+  const behind = withoutPausedQueues(session.info, blocked, contended);
   const graph =
-    isWaiting || contended.length > 0
-      ? chainGraph(session.info, contended, chain)
+    isWaiting || awaited.length > 0
+      ? chainGraph(session.info, awaited, chain)
       : note("This session is not waiting, and no other is waiting for it.");
   return [
     heading(fullName(session.info.name), {
@@ -72,11 +75,22 @@ export function view(app, data) {
         card("Wait chain", null, graph),
         session.requestedCount > 1 && requestCard(app, session),
         session.leaseCount > 0 && leasesCard(app, session, contended, contendedCount),
-        blocked.length > 0 && blockedCard(blocked, blockedTruncated),
+        behind.length > 0 && blockedCard(behind, blockedTruncated),
       ],
       [detailsCard(app, session), metadataCard(session.info), problemsCard],
     ),
   ];
+}
+
+// Leaves out the sessions that wait for a pause of one of this session's pools, directly or through
+// others. The server lists each blocked session after the holder that it waits for.
+function withoutPausedQueues(self, blocked, contended) {
+  const paused = new Set(contended.filter(isQueuePaused).map((lock) => lock.name));
+  const blockers = new Set([self.id]);
+  for (const { waiter, lock, holder } of blocked) {
+    if (blockers.has(holder.id) && !paused.has(lock)) blockers.add(waiter.session.id);
+  }
+  return blocked.filter(({ waiter }) => blockers.has(waiter.session.id));
 }
 
 const blockedCard = (blocked, truncated) =>
@@ -140,7 +154,7 @@ function requestCard(app, { requested, requestedCount }) {
     `${count(requestedCount, "lock")}: ${totals.join(", ")}`,
     table(rows.slice(start, end), ({ lock }) => lock, [
       ["Lock", ({ lock }) => lockLink(lock)],
-      ["Mode", ({ mode, limit }) => (limit ? `semaphore of ${limit}` : enumText(mode)), "fit"],
+      ["Mode", (request) => requestMode(request, request), "fit"],
       ["State", ({ text, tone }) => badge(tone, text), "fit"],
     ]),
     pager("session", app.params, end < rows.length && String(end), "requested"),

@@ -1,6 +1,7 @@
 // Interprets a GetWaitChain response. A root blocker is a holder in the chain that is not waiting
 // itself. The holders in continuesAt are waiting, although the response has no link for them. So
 // are the circular holders of a semaphore, at which the chain would return to that semaphore (N11).
+// A pause is a root blocker too (N16).
 
 import { h } from "../dom.js";
 import { count, duration, number, timeBefore } from "../format.js";
@@ -8,6 +9,7 @@ import { href } from "../route.js";
 import { icon } from "./components.js";
 import { graph, lockNode, sessionNode, textNode } from "./graph.js";
 import { lockLink, sessionOnHost } from "./names.js";
+import { describeSize, hasSize, isPaused, isQueuePaused } from "./pools.js";
 import { revokeLeaseButton } from "./revoke.js";
 
 // The callout lists at most maxRoots blockers. The graph draws at most maxBranches holders, waiters
@@ -32,11 +34,35 @@ function writersAhead({ waiter, lock }) {
   return lock.waiters.filter(({ mode, position }) => mode !== "MODE_SHARED" && position < waiter.position);
 }
 
+// Reports whether a link's request, or one ahead of it, wants a slot of a paused pool.
+function waitsForPause({ waiter, lock }) {
+  const ahead = lock.waiters.filter(({ position }) => position < waiter.position);
+  return isPaused(lock) && [waiter, ...ahead].some(({ limit }) => limit > 0);
+}
+
+const pausedLocksOf = (links) => new Set(links.filter(waitsForPause).map(({ lock }) => lock.name));
+
+// Ends the chain at each paused queue, because revoking a holder there would not move it. A link
+// comes after the one whose lock its waiter holds.
+function endAtPauses(links) {
+  const reached = new Set([links[0]?.waiter.session.id]);
+  const kept = [];
+  for (const link of links) {
+    if (!reached.has(link.waiter.session.id)) continue;
+    const lock = isQueuePaused(link.lock) ? { ...link.lock, holders: [], holderCount: 0 } : link.lock;
+    for (const { session } of lock.holders) reached.add(session.id);
+    kept.push({ ...link, lock });
+  }
+  return kept;
+}
+
 /**
  * Returns the callout that says what a chain is ultimately waiting for, starting with the most
  * distant cause.
  */
-export function rootCallout(app, { links, continuesAt }) {
+export function rootCallout(app, { links: allLinks, continuesAt }) {
+  const links = endAtPauses(allLinks);
+  const paused = pausedLocksOf(links);
   const waiters = waitersOf(links);
   const describe = (holder) =>
     continuesAt.includes(holder.session.id)
@@ -50,7 +76,10 @@ export function rootCallout(app, { links, continuesAt }) {
     }
     return lock.holders.filter(({ session, circular }) => !circular && !waiters.has(session.id)).map(describe);
   };
-  const causes = locksOf(links).reverse().flatMap(causesAt);
+  const pauseAt = (lock) => (paused.has(lock.name) ? [{ text: describeSize(app, lock) }] : []);
+  const locks = locksOf(links).reverse();
+  const causes = [...locks.flatMap(pauseAt), ...locks.flatMap(causesAt)];
+  const resized = locks.filter((lock) => hasSize(lock) && !isPaused(lock)).slice(-maxRoots);
 
   const causeElement = ({ key, text, action }) => h("div", { class: "cause", key }, h("p", {}, text), action);
   const more = causes.length - maxRoots;
@@ -66,6 +95,7 @@ export function rootCallout(app, { links, continuesAt }) {
       h("h2", {}, causes.length > 1 ? "Root blockers" : "Root blocker"),
       causes.slice(0, maxRoots).map(causeElement),
       more > 0 && h("p", {}, `And ${number(more)} more.`),
+      resized.map((lock) => h("p", {}, describeSize(app, lock))),
       semaphore &&
         h(
           "p",
@@ -93,7 +123,9 @@ function describeRoot(app, holder) {
  * Returns the graph from the direct waiters of a session, through that session, down to its root
  * blockers.
  */
-export function chainGraph(self, contended, { links, continuesAt }) {
+export function chainGraph(self, contended, { links: allLinks, continuesAt }) {
+  const links = endAtPauses(allLinks);
+  const paused = pausedLocksOf(links);
   const waiters = waitersOf(links);
   const nodes = new Map();
   const edges = [];
@@ -159,6 +191,11 @@ export function chainGraph(self, contended, { links, continuesAt }) {
       } else {
         addSession(holder.session, holder);
       }
+      edges.push([lockID(lock), id]);
+    }
+    if (paused.has(lock.name)) {
+      const id = `pause ${lock.name}`;
+      nodes.set(id, textNode("under", toLock(lock, "a pause"), "root"));
       edges.push([lockID(lock), id]);
     }
     const more = lock.holderCount - drawn.length;

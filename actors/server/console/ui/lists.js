@@ -6,6 +6,7 @@ import { count, duration, enumText, number, percent } from "../format.js";
 import { href } from "../route.js";
 import { badge, icon, message, muted, none, table } from "./components.js";
 import { awaitedLink, host, lockLink, metadata, name, pastSessionLink, sessionLink } from "./names.js";
+import { hasSize, isPaused, sizeBadge, slotsOf } from "./pools.js";
 
 /** The number of rows on one page of a table. */
 export const pageSize = 50;
@@ -98,13 +99,17 @@ export const noMatches = (title, nextCursor) =>
     ? message("search", h("h2", {}, "No match so far"), h("p", {}, "Choose Next to search further."))
     : message("search", h("h2", {}, title), h("p", {}, "The filters are case-sensitive."));
 
-/** Returns a lock's mode and, for a semaphore, how many slots are in use. */
-export function lockMode({ holders, holderCount, limit, minHold }) {
+/** Returns a lock's mode and, for a semaphore, how many slots are in use and its stored size. */
+export const lockMode = (lock) => [usage(lock), hasSize(lock) && [" ", sizeBadge(lock)]];
+
+function usage(lock) {
+  const { holders, holderCount, minHold } = lock;
   if (minHold) return badge("neutral", "minimum hold");
-  if (!holderCount) return badge("good", "free");
-  if (!limit) return badge("held", enumText(holders[0].lease.mode));
-  const fill = h("span", { style: { width: percent(Math.min(1, holderCount / limit)) } });
-  return badge("held", `semaphore ${holderCount}/${limit}`, h("span", { class: "meter" }, fill));
+  if (!holderCount) return !isPaused(lock) && badge("good", "free");
+  const slots = slotsOf(lock);
+  if (slots === undefined) return badge("held", enumText(holders[0].lease.mode));
+  const fill = h("span", { style: { width: percent(Math.min(1, holderCount / slots)) } });
+  return badge("held", `semaphore ${holderCount}/${slots}`, h("span", { class: "meter" }, fill));
 }
 
 /** Returns a mark for a lease that has been revoked. */
@@ -118,14 +123,18 @@ export function lockTable(locks) {
     lock.holderCount > 1 && muted(` +${number(lock.holderCount - 1)}`),
     lock.holders.length > 0 && revokedMark(lock.holders[0].lease),
   ];
+  // A lock that has a size is listed even if it has neither a holder nor a minimum hold.
+  const ifOwned = (cell) => {
+    return (lock) => (lock.holders.length > 0 || lock.minHold ? cell(lock) : none());
+  };
   return table(locks, (lock) => lock.name, [
     ["Lock", (lock) => lockLink(lock.name)],
     ["Mode", lockMode, "fit"],
-    ["Holder", holder],
-    ["Host", (lock) => host(owner(lock))],
-    ["Metadata", (lock) => metadata(owner(lock)), "optional"],
-    ["Token", (lock) => (lock.holders[0]?.lease ?? lock.minHold).token, "number"],
-    ["Held for", (lock) => (lock.minHold ? none() : duration(lock.holders[0].heldFor)), "number"],
+    ["Holder", ifOwned(holder)],
+    ["Host", ifOwned((lock) => host(owner(lock)))],
+    ["Metadata", ifOwned((lock) => metadata(owner(lock))), "optional"],
+    ["Token", ifOwned((lock) => (lock.holders[0]?.lease ?? lock.minHold).token), "number"],
+    ["Held for", ({ holders }) => (holders.length > 0 ? duration(holders[0].heldFor) : none()), "number"],
     ["Queue", (lock) => (lock.waiterCount ? badge("waiting", number(lock.waiterCount)) : none()), "number"],
   ]);
 }

@@ -33,7 +33,8 @@ function describe(event, expiries) {
   const { type, session, lock, token } = event;
   if (type === "EVENT_TYPE_DEADLOCK") {
     const cycle = h("a", { href: href("deadlock", { revision: event.revision }) }, "Show the cycle");
-    const text = [sessionOnHost(session), " was aborted while it waited for ", lockLink(lock), ". ", cycle];
+    const cause = event.closedBy && ", because a pool was resized";
+    const text = [sessionOnHost(session), " was aborted while it waited for ", lockLink(lock), cause, ". ", cycle];
     return { tone: "bad", iconName: "cycle", title: "Deadlock victim", text };
   }
   if (event.cause === "CAUSE_REVOKED") {

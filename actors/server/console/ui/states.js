@@ -2,7 +2,7 @@
 
 import { login } from "../api.js";
 import { h, render } from "../dom.js";
-import { printable, timeOfDay } from "../format.js";
+import { printable, shellQuote, timeOfDay } from "../format.js";
 import { href } from "../route.js";
 import { clusterCard } from "./cluster.js";
 import { heading, icon, message } from "./components.js";
@@ -83,8 +83,6 @@ export function loginState(app) {
     ),
   );
 }
-
-const shellQuote = (word) => (/^[\w./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
 
 /** Returns the message for a server without locks or sessions, with a sample command to try. */
 export function firstLock(title, user) {
