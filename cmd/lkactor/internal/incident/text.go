@@ -14,7 +14,7 @@ import (
 // maxLosses is the number of lost leases that are explained after the events.
 const maxLosses = 20
 
-// writeState prints the holders and queues at the time of --at.
+// writeState prints the holders, queues and sizes at the time of --at.
 func (f *explainFlags) writeState(cmd *cobra.Command, log *trace.Log, w io.Writer) error {
 	var state trace.State
 	var gap *trace.Event
@@ -126,7 +126,8 @@ func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writ
 
 	err := f.each(cmd, log, func(e *trace.Event) error {
 		selected := !isAfter(e.Start(), f.to) && (e.Involves(f.lock, f.client) || f.problems && e.IsOutage())
-		if selected {
+		// A size also affects the clients that queue after the resize.
+		if selected || e.IsResize() && !isAfter(e.At, f.to) {
 			waits.Add(e)
 		}
 		if f.precedesWindow(e) {

@@ -1,6 +1,6 @@
-// Package timeline draws the events of package trace: a lane for each lock, a bar for each lease
-// and each wait, and a marker for every other event. A lane above them shows the outages and
-// leader changes of the service.
+// Package timeline draws the events of package trace: a lane for each lock, a bar for each lease,
+// wait and size of a pool, and a marker for every other event. A lane above them shows the outages
+// and leader changes of the service.
 //
 // [Chart.WriteSVG] writes a static picture and [Chart.WriteHTML] an interactive page. Both are
 // single files that load nothing.
@@ -36,7 +36,8 @@ type Chart struct {
 	summary trace.Summary
 	lanes   map[string]*lane
 	open    map[holder]*bar
-	colors  map[string]int // by client
+	colors  map[string]int    // by client
+	sizes   map[string][]*bar // by lock, oldest first
 	outages []*trace.Event
 }
 
@@ -51,7 +52,7 @@ type lane struct {
 	Rows    int       `json:"rows"` // the number of rows of bars
 }
 
-// A bar is a lease, the wait for one, or an outage.
+// A bar is a lease, the wait for one, the size of a pool, or an outage.
 type bar struct {
 	Client string  `json:"client"`
 	Color  int     `json:"color"` // an index into the palette in colors.css
@@ -59,7 +60,8 @@ type bar struct {
 	Wait   bool    `json:"wait,omitzero"`
 	Shared bool    `json:"shared,omitzero"`
 	Outage bool    `json:"outage,omitzero"`
-	Row    int     `json:"row"` // within the lane; waits are below leases
+	Size   bool    `json:"size,omitzero"`
+	Row    int     `json:"row"` // within the lane: first sizes, then leases, then waits
 	From   float64 `json:"from"`
 	To     float64 `json:"to"`
 	// Events describes the start of the bar and, unless it is still open, its end.
@@ -95,6 +97,9 @@ const (
 	forcedRevocation trace.Kind = "forced"
 )
 
+// storedSize is the kind of the bar between two resizes.
+const storedSize trace.Kind = "size"
+
 var symbols = []symbol{
 	{trace.Granted, "holds the lock", "M-8-5H8V5H-8Z"},
 	{sharedLease, "holds a shared lease", "M-8-5H8V5H-8Z"},
@@ -109,6 +114,9 @@ var symbols = []symbol{
 	{trace.Revoked, "revoked", "M0-4L4 0L0 4L-4 0Z"},
 	{forcedRevocation, "revoked by force", "M0-5L5 0L0 5L-5 0Z"},
 	{trace.MinHoldStarted, "minimum hold", "M-2-4V4M2-4V4"},
+	{storedSize, "stored size or pause", "M-8-5H8V5H-8Z"},
+	{trace.SizeSet, "size set", "M-4-2H4M-4 2H4"},
+	{trace.SizeRemoved, "size removed", "M-4-2H4M-4 2H4M2-5L-2 5"},
 	{trace.Result, "read or inspect", "M-2 0a2 2 0 1 0 4 0a2 2 0 1 0-4 0Z"},
 	{trace.Failed, "request rejected", "M-3-3L3 3M3-3L-3 3"},
 	{trace.Wrote, "write accepted", "M-4 0L-1 3.5L4.5-4"},
@@ -139,7 +147,9 @@ func (c *Chart) Add(e *trace.Event, visible bool) error {
 		c.outages = append(c.outages, e)
 	}
 	_, drawn := symbolFor(e.Kind)
-	if !drawn || e.Lock == "" || !e.At.Valid {
+	// A repeated size may be months old, and would stretch the time range that far.
+	isOldSize := e.Kind == trace.SizeSet && e.Operation == 0
+	if !drawn || isOldSize || e.Lock == "" || !e.At.Valid {
 		return nil
 	}
 	if c.lanes == nil {
@@ -148,7 +158,7 @@ func (c *Chart) Add(e *trace.Event, visible bool) error {
 		c.colors = make(map[string]int)
 	}
 
-	text := fmt.Sprintf("At %s (%s): %s", e.At, e.Position, e.Text)
+	text := describe(e)
 	b := c.updateBar(e, text, visible)
 	if !visible || e.Kind == trace.Moved && !c.Moves {
 		return nil
@@ -172,6 +182,8 @@ func (c *Chart) Add(e *trace.Event, visible bool) error {
 	}
 	return nil
 }
+
+func describe(e *trace.Event) string { return fmt.Sprintf("At %s (%s): %s", e.At, e.Position, e.Text) }
 
 func markerKind(e *trace.Event) trace.Kind {
 	if e.Kind == trace.Released && e.Loss != nil {
@@ -273,6 +285,11 @@ func label(e *trace.Event) string {
 		return "write " + writer
 	case trace.StaleWrite:
 		return "stale write " + writer + " rejected"
+	case trace.SizeSet, trace.SizeRemoved:
+		if e.ResizedBy != "" {
+			return fmt.Sprintf("%s (%s)", sizeLabel(e), escape.Terminal(e.ResizedBy))
+		}
+		return sizeLabel(e)
 	case trace.Deadlock:
 		return "deadlock: " + escape.Terminal(e.Client) + " is the victim"
 	}
@@ -324,13 +341,17 @@ func (c *Chart) layout() (*layout, error) {
 	}
 	for _, lock := range slices.Sorted(maps.Keys(c.lanes)) {
 		l := c.lanes[lock]
+		l.Bars = append(l.Bars, c.sizeBars(lock, out)...)
 		l.assignRows()
 		out.Lanes = append(out.Lanes, l)
 		for _, b := range l.Bars {
-			if b.Wait {
+			switch {
+			case b.Wait:
 				used[trace.Queued] = true
-			} else if b.Shared {
+			case b.Shared:
 				used[sharedLease] = true
+			case b.Size:
+				used[storedSize] = true
 			}
 		}
 		for _, m := range l.Markers {
@@ -358,7 +379,7 @@ func (c *Chart) serviceLane(out *layout) *lane {
 		}
 		out.From = min(out.From, from)
 		out.To = max(out.To, to+(to-from)/8)
-		text := fmt.Sprintf("At %s (%s): %s", e.At, e.Position, e.Text)
+		text := describe(e)
 		if e.Since.Valid {
 			l.Bars = append(l.Bars, &bar{Label: "outage", Outage: true, From: from, To: to, Events: []string{text}})
 		}
@@ -374,10 +395,10 @@ func (l *lane) assignRows() {
 	slices.SortStableFunc(l.Bars, func(a, b *bar) int {
 		return cmp.Or(cmp.Compare(a.From, b.From), cmp.Compare(a.To, b.To), cmp.Compare(a.Client, b.Client))
 	})
-	stack := func(wait bool, firstRow int) int {
+	stack := func(belongs func(*bar) bool, firstRow int) int {
 		var ends []float64 // of the last bar in each row
 		for _, b := range l.Bars {
-			if b.Wait != wait {
+			if !belongs(b) {
 				continue
 			}
 			row := slices.IndexFunc(ends, func(end float64) bool { return end <= b.From })
@@ -391,9 +412,9 @@ func (l *lane) assignRows() {
 		return len(ends)
 	}
 
-	leaseRows := max(stack(false, 0), 1)
-	waitRows := stack(true, leaseRows)
-	l.Rows = leaseRows + waitRows
+	l.Rows = stack(func(b *bar) bool { return b.Size }, 0)
+	l.Rows += max(stack(func(b *bar) bool { return !b.Size && !b.Wait }, l.Rows), 1)
+	l.Rows += stack(func(b *bar) bool { return b.Wait }, l.Rows)
 	for _, m := range l.Markers {
 		m.Row = l.Rows
 		if m.bar != nil {

@@ -154,6 +154,9 @@ func (c *canvas) drawBar(b *bar, y float64) {
 	if b.Outage {
 		class += " stalled"
 	}
+	if b.Size {
+		class += " size"
+	}
 	x := c.x(b.From)
 	width := max(c.x(b.To)-c.x(b.From), 1)
 	c.printf(`<rect class="%s" x="%.1f" y="%.1f" width="%.1f" height="%.0f" rx="3"><title>%s</title></rect>`,

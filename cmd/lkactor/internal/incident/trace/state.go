@@ -12,11 +12,12 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// A State holds the holders and queues that result from a sequence of events. The zero value is
-// empty.
+// A State holds the holders, queues and sizes that result from a sequence of events. The zero
+// value is empty.
 type State struct {
 	claims map[holder]*Claim
 	queues map[string][]*Claim // by lock: the requests, in queue order
+	sizes  map[string]*Claim   // by lock
 	added  int
 }
 
@@ -28,9 +29,11 @@ type LockState struct {
 	Holders []*Claim `json:"holders"`
 	Waiters []*Claim `json:"waiters"` // in queue order
 	MinHold *Claim   `json:"min_hold,omitzero"`
+	Pool
 }
 
-// A Claim is a lease, a queued request or a minimum hold, in the form of the event that began it.
+// A Claim is a lease, a queued request, a minimum hold or a size, in the form of the event that
+// began it.
 type Claim struct {
 	Event
 	Revoked bool `json:"revoked,omitzero"`
@@ -46,6 +49,7 @@ func (s *State) Add(e *Event) {
 	if s.claims == nil || e.Kind == Gap {
 		s.claims = make(map[holder]*Claim)
 		s.queues = make(map[string][]*Claim)
+		s.sizes = make(map[string]*Claim)
 	}
 	key := holder{e.Lock, e.Client}
 	if e.Kind == MinHoldStarted || e.Kind == MinHoldEnded {
@@ -62,6 +66,12 @@ func (s *State) Add(e *Event) {
 		}
 	case Released, Expired, Withdrawn, Moved, Replaced, Skipped, MinHoldEnded:
 		s.remove(key)
+	case SizeSet:
+		c := &Claim{Event: *e}
+		c.others = nil // those jobs may stop waiting while the size stays
+		s.sizes[e.Lock] = c
+	case SizeRemoved:
+		delete(s.sizes, e.Lock)
 	case Renewed, Revoked:
 		if c := s.claims[key]; c != nil {
 			c.Expires = e.Expires
@@ -100,18 +110,20 @@ func (s *State) remove(key holder) {
 	}
 }
 
-// Locks returns the locks in use that involve the given lock and client, as for [Event.Involves],
-// in name order. The time only labels the result.
+// Locks returns the locks that are in use or have a size, and that involve the given lock and
+// client as for [Event.Involves], in name order. The time only labels the result.
 func (s *State) Locks(at Time, lock, client string) []*LockState {
 	for _, queue := range s.queues {
 		for i, c := range queue {
 			c.order = s.added + 1 + i
 		}
 	}
-	claims := slices.SortedFunc(maps.Values(s.claims), func(a, b *Claim) int {
+	claims := slices.Collect(maps.Values(s.claims))
+	claims = slices.AppendSeq(claims, maps.Values(s.sizes))
+	slices.SortFunc(claims, func(a, b *Claim) int {
 		return cmp.Or(strings.Compare(a.Lock, b.Lock), cmp.Compare(a.order, b.order))
 	})
-	markCircular(claims)
+	s.markCircular(claims)
 	involved := make(map[string]bool)
 	for _, c := range claims {
 		if c.Involves(lock, client) {
@@ -133,6 +145,8 @@ func (s *State) Locks(at Time, lock, client string) []*LockState {
 			l.Holders = append(l.Holders, c)
 		case Queued:
 			l.Waiters = append(l.Waiters, c)
+		case SizeSet:
+			l.Pool = c.Pool
 		default:
 			l.MinHold = c
 		}
@@ -142,8 +156,12 @@ func (s *State) Locks(at Time, lock, client string) []*LockState {
 
 // markCircular sets Circular in the claims, which must be sorted by lock, with the requests last
 // and in queue order.
-func markCircular(claims []*Claim) {
-	if !slices.ContainsFunc(claims, func(c *Claim) bool { return c.Kind == Queued && c.options.Limit > 1 }) {
+func (s *State) markCircular(claims []*Claim) {
+	// A request that needs all holders to leave cannot have a circular one.
+	mayPassHolders := func(c *Claim) bool {
+		return c.Kind == Queued && c.options.Limit > 0 && s.sizeOf(c.Lock).Limit(c.options.Limit) != 1
+	}
+	if !slices.ContainsFunc(claims, mayPassHolders) {
 		return
 	}
 	var graph deadlock.Graph
@@ -161,7 +179,7 @@ func markCircular(claims []*Claim) {
 		if eventType, ok := types[c.Kind]; ok {
 			entry := lease.Entry{Lock: c.Lock, Client: clients[c.Client], Token: c.Token, Options: c.options}
 			events := []lease.Event{{Type: eventType, Entry: entry}}
-			update := &deadlock.Update{Lock: len(search.Locks) - 1, Events: events}
+			update := &deadlock.Update{Lock: len(search.Locks) - 1, Size: s.sizeOf(c.Lock), Events: events}
 			if _, err := graph.Handle(update, &response); err != nil {
 				return // the events contradict each other, so there is no graph
 			}
@@ -175,10 +193,22 @@ func markCircular(claims []*Claim) {
 	}
 }
 
+// sizeOf returns the stored size of a lock, or nil.
+func (s *State) sizeOf(lock string) *lease.Size {
+	c := s.sizes[lock]
+	if c == nil || c.Size == nil {
+		return nil
+	}
+	return &lease.Size{Slots: *c.Size}
+}
+
 // String describes the lock on several lines, without a final newline.
 func (l *LockState) String() string {
 	reference := &Event{At: l.At}
 	lines := []string{escape.Terminal(l.Lock) + ":"}
+	if l.Size != nil {
+		lines = append(lines, "  "+l.describeSize(reference))
+	}
 	for _, c := range l.Holders {
 		line := fmt.Sprintf("  held by %s%s with token %d since %s",
 			describeOwner(c.session), c.describeOptions(), c.Token, reference.format(c.At))
@@ -189,7 +219,7 @@ func (l *LockState) String() string {
 			line += ", until " + reference.format(c.Expires)
 		}
 		lines = append(lines, line)
-		if c.Circular {
+		if c.Circular && !l.IsPaused() { // during a pause, the queue depends on no holder
 			lines = append(lines,
 				"    it is itself waiting behind this queue, so the queue depends on the other holders")
 		}

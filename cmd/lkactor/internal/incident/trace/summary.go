@@ -53,7 +53,7 @@ func (s *Summary) Add(e *Event) {
 		kind = Deadlock
 	}
 	if kind == Deadlock {
-		// Each victim has its own event, but all victims of one acquire count as one deadlock.
+		// Each victim has its own event, but all victims of one request count as one deadlock.
 		if s.deadlock != nil && isSameDeadlock(s.deadlock, e) {
 			return
 		}
@@ -97,6 +97,9 @@ func (s *Summary) String() string {
 		if n := s.counts[kind]; n > 0 {
 			totals = append(totals, english.Plural(n, string(kind)+" request", ""))
 		}
+	}
+	if n := s.counts[SizeSet] + s.counts[SizeRemoved]; n > 0 {
+		totals = append(totals, english.Plural(n, "resize", ""))
 	}
 	if s.HiddenMoves > 0 {
 		totals = append(totals, english.Plural(s.HiddenMoves, "move", "")+" between queues (see --moves)")

@@ -24,6 +24,7 @@ type Waits struct {
 
 	queued map[holder]Time
 	locks  map[string]*lockWaits
+	pools  map[string]*poolWaits
 	sets   map[string]map[string]float64 // by client and lock: the seconds that a set has waited so far
 }
 
@@ -34,16 +35,20 @@ type lockWaits struct {
 	total, longest float64
 }
 
-// Add applies the next event. It needs the events before From too.
+// Add applies the next event. It needs the events before From too, and all resizes.
 func (w *Waits) Add(e *Event) {
 	if w.queued == nil {
 		w.queued = make(map[holder]Time)
 		w.locks = make(map[string]*lockWaits)
+		w.pools = make(map[string]*poolWaits)
 		w.sets = make(map[string]map[string]float64)
 	}
 	key := holder{e.Lock, e.Client}
 	switch e.Kind {
 	case Queued:
+		if _, ok := w.queued[key]; !ok {
+			w.poolAt(e.Lock, e.At).waiters++
+		}
 		w.queued[key] = e.At
 		if !e.requeued {
 			delete(w.sets, e.Client)
@@ -59,13 +64,29 @@ func (w *Waits) Add(e *Event) {
 		if !e.Partial {
 			delete(w.sets, e.Client)
 		}
+	case SizeSet, SizeRemoved:
+		w.poolAt(e.Lock, e.At).resize(e.Pool)
 	case Gap:
 		w.endAll(e.At)
+		for _, pool := range w.pools {
+			pool.resize(Pool{})
+		}
 		// The snapshot after the gap repeats the requests that are still queued.
 		if !w.From.Valid || e.Expires.Seconds() > w.From.Seconds() {
 			w.From = e.Expires
 		}
 	}
+}
+
+// poolAt returns the waiting at a lock by size, counted up to the given time.
+func (w *Waits) poolAt(lock string, at Time) *poolWaits {
+	pool := w.pools[lock]
+	if pool == nil {
+		pool = new(poolWaits)
+		w.pools[lock] = pool
+	}
+	pool.advance(w.From, at)
+	return pool
 }
 
 func (w *Waits) endAll(at Time) {
@@ -82,6 +103,7 @@ func (w *Waits) end(key holder, at Time) (seconds float64) {
 		return earlier
 	}
 	delete(w.queued, key)
+	w.poolAt(key.lock, at).waiters--
 	waited := at.Seconds() - start.Seconds()
 	if w.From.Valid {
 		waited = min(waited, at.Seconds()-w.From.Seconds())
@@ -120,6 +142,7 @@ func (w *Waits) Ranking(end Time) string {
 	for _, l := range locks[:min(len(locks), maxRankedLocks)] {
 		text += fmt.Sprintf("  %s: %s in %s, longest %s\n",
 			escape.Terminal(l.name), format(l.total), english.Plural(l.count, "wait", ""), format(l.longest))
+		text += w.pools[l.name].ranking()
 	}
 	if more := len(locks) - maxRankedLocks; more > 0 {
 		text += fmt.Sprintf("  and %d more\n", more)

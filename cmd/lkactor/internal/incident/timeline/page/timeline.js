@@ -129,6 +129,7 @@ function renderBars(bars, x) {
       rx: 3,
     });
     rect.classed("wait", bar.wait).classed("shared", bar.shared).classed("stalled", bar.outage);
+    rect.classed("size", bar.size);
     makeInteractive(rect, bar);
 
     const label = [bar.label, bar.client].find((text) => text.length * CHAR_WIDTH + 12 <= to - from);
