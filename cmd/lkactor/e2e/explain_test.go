@@ -60,6 +60,29 @@ func TestExplainReadsTheLastDayFromTheService(t *testing.T) {
 	sh.run("lkactor explain lkactor.data --server "+address, 64, "--server: cannot be combined with a LOG")
 }
 
+// forgottenPause has the commands with which a pool was paused 30 hours ago, and "etl" waited for
+// it for 10 seconds 2 hours ago. Its argument is the time at which they begin.
+const forgottenPause = `{"tick":{"wallTime":%q}}
+{"user":"ops","request":{"resize":{"lock":"P","size":0}}}
+{"time":"100800000000000","newSessionId":"a","request":{"openSession":{"name":"etl","ttl":"60s"}}}
+{"time":"100800000000000","request":{"acquire":{"sessionId":"a","seq":"1","lock":"P","mode":"MODE_SHARED","limit":8}}}
+{"time":"100810000000000","request":{"closeSession":{"sessionId":"a"}}}
+{"time":"108000000000000","tick":{}}
+`
+
+func TestExplainFindsAnOldPauseThroughTheService(t *testing.T) {
+	t.Parallel()
+	sh := newShell(t)
+	sh.serve("--history=false")
+	start := time.Now().Add(-30 * time.Hour).Format(time.RFC3339)
+	check(t, record(filepath.Join(sh.dir, "recorded"), fmt.Sprintf(forgottenPause, start)))
+	sh.adoptHistory("recorded", "lkactor.data")
+
+	sh.run("lkactor explain --at 1h", 0, `P:\n  paused by user "ops" at `)
+	sh.run("lkactor explain --client etl", 0, `queued at position 1 \(shared\); paused by user "ops"`)
+	sh.run("lkactor explain --problems", 0, `10s of that while paused by user "ops"`)
+}
+
 func TestViewerInvestigatesWithoutTheDisk(t *testing.T) {
 	t.Parallel()
 	sh := newShell(t)

@@ -52,6 +52,10 @@ func TestConsoleShowsAPause(t *testing.T) {
 	p.wantCount("[data-key=roots]", 0)
 	p.screenshot("lock-paused")
 
+	p.visit("#/lock?name=idle")
+	p.awaitText(".heading", "idle paused")
+	p.wantText(".tiles", "0 of 0")
+
 	p.visit("#/session?id=" + jobID("behind", "ci"))
 	p.awaitText("[data-key=roots]", unset)
 	p.wantCount("[data-key=roots] .cause", 1)

@@ -29,7 +29,7 @@ export function sizeBadge(pool) {
   return isPaused(pool) ? badge("bad", "paused") : badge("neutral", `size ${number(pool.size)}`);
 }
 
-/** Returns the mode of a request, with the size of its pool if that replaces the request's limit. */
+/** Returns the mode of a request, with its pool's size if that replaces the request's limit. */
 export function requestMode({ mode, limit }, pool) {
   if (!limit) return enumText(mode);
   return [`semaphore of ${limit}`, hasSize(pool) && [" ", sizeBadge(pool)]];

@@ -8,8 +8,8 @@ import (
 )
 
 // TrackSizes records which size is in force for each pool. The caller must pass it all events up to
-// the end of the time range, even those that it does not pass to [Chart.Add], because a size affects
-// the jobs that come after it. A size is drawn only if its lock has a lane.
+// the end of the time range, even those that it does not pass to [Chart.Add], because a size
+// affects the jobs that come after it. A size is drawn only if its lock has a lane.
 func (c *Chart) TrackSizes(e *trace.Event) {
 	switch {
 	case e.Kind == trace.Gap:
