@@ -37,7 +37,7 @@ func TestConsoleShowsAPause(t *testing.T) {
 	p.awaitText(roots, "pause – db pool")
 	p.wantText(roots, unset, "lkactor pool unset idle")
 	p.wantText("[data-key=paused]", "2 pools paused")
-	p.audit("overview-paused")
+	p.screenshot("overview-paused")
 
 	p.visit("#/locks")
 	p.awaitText("tbody", "db pool semaphore 2/0 paused running")

@@ -16,7 +16,9 @@ func (r *recorder) resize(lock string, size *uint32) {
 	r.engine.Apply(&pb.Command{Time: int64(r.now), User: "ops", Kind: &pb.Command_Request{Request: req}})
 }
 
-func slot(limit uint32) *pb.Claim { return &pb.Claim{Lock: "P", Mode: pb.Mode_MODE_SHARED, Limit: limit} }
+func slot(limit uint32) *pb.Claim {
+	return &pb.Claim{Lock: "P", Mode: pb.Mode_MODE_SHARED, Limit: limit}
+}
 
 // recordPause records a pool that is paused from 03:00:02, has the size 1 from :05, and has none
 // from :07.
@@ -124,6 +126,7 @@ func TestCircularHoldersDependOnTheSize(t *testing.T) {
 	r.resize("P", new(uint32(0)))
 	const note = "    it is itself waiting behind this queue"
 	r.explain("--at 2026-03-01T03:00:06Z --lock P", "since 03:00:02\n"+note, "!since 03:00:04\n"+note)
+	r.explain("--at 2026-03-01T03:00:06Z --lock T", `held by "waiter"`, "!"+note)
 	r.explain("--at 2026-03-01T03:00:07Z --lock P", "!"+note)
 }
 
