@@ -45,9 +45,9 @@ type FindVictims struct {
 	Rule      Rule
 }
 
-// FindResizeVictims is like [FindVictims] under the rule Stuck, after the size of a lock has changed
-// (N16). A lower size lowers the need of the lock's waiters, so they may now depend on holders that
-// wait for them. It finds none if the lock is not in the graph.
+// FindResizeVictims is like [FindVictims] under the rule Stuck, after the size of a lock has
+// changed (N16). A lower size lowers the need of the lock's waiters, so they may now depend on
+// holders that wait for them. It finds none if the lock is not in the graph.
 type FindResizeVictims struct {
 	Lock int
 }

@@ -37,9 +37,9 @@ func (c *Client) GetWaitChain(ctx context.Context, id string) (*WaitChain, error
 }
 
 // Locks iterates in name order over the locks that start with prefix and have a holder, waiter,
-// minimum hold or stored size. It reads a page at a time, so a long list is not a snapshot. An error
-// ends the iteration. Each lock lists at most 10 holders and 10 waiters; HolderCount and WaiterCount
-// have the totals.
+// minimum hold or stored size. It reads a page at a time, so a long list is not a snapshot. An
+// error ends the iteration. Each lock lists at most 10 holders and 10 waiters; HolderCount and
+// WaiterCount have the totals.
 func (c *Client) Locks(ctx context.Context, prefix string) iter.Seq2[*LockStatus, error] {
 	return c.locks(ctx, &pb.ListLocksRequest{Prefix: prefix})
 }

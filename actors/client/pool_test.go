@@ -15,7 +15,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// There are more jobs than the client sends at once, so a raise must also reach those it holds back.
+// There are more jobs than the client sends at once, so a raise must also reach those it holds
+// back.
 func TestPoolIsResizedWhileItsJobsRun(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		var running atomic.Int64

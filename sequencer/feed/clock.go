@@ -92,7 +92,8 @@ func (c Clock) Repeat(s machine.Snapshot) ([]*pb.Event, error) {
 	return events, nil
 }
 
-// readEntries returns the sessions of a snapshot by ID, and the locks that are in use or have a size.
+// readEntries returns the sessions of a snapshot by ID, and the locks that are in use or have a
+// size.
 func readEntries(s machine.Snapshot) (sessions map[string]*pb.SessionInfo, locks []*pb.LockState, err error) {
 	sessions = make(map[string]*pb.SessionInfo)
 	for {

@@ -332,7 +332,8 @@ func (m *Machine) removeFromGraph(l *lockRecord) {
 	m.commandGraph(&m.outbox.remove)
 }
 
-// findVictims returns the clients to abort because of t, in abort order. A requester must be queued.
+// findVictims returns the clients to abort because of t, in abort order. A requester must be
+// queued.
 func (m *Machine) findVictims(t trigger) []*lease.ClientInfo {
 	if t.resize != nil {
 		return m.commandGraph(&deadlock.FindResizeVictims{Lock: m.locks.get(t.resize.Lock).index}).Victims

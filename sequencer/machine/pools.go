@@ -11,9 +11,9 @@ const maxSizes = 10_000
 
 // resize stores or removes the size of a pool (N16).
 //
-// A lower size can leave sessions in a deadlock, and resize then aborts victims as an acquire would.
-// Refusing such a change would be gentler, but could also refuse the end of a pause, during which
-// jobs form cycles that are no deadlocks yet.
+// A lower size can leave sessions in a deadlock, and resize then aborts victims as an acquire
+// would. Refusing such a change would be gentler, but could also refuse the end of a pause, during
+// which jobs form cycles that are no deadlocks yet.
 func (m *Machine) resize(req *pb.ResizeRequest) *pb.Response {
 	if err := m.checkResize(req); err != nil {
 		return err.Response()

@@ -11,8 +11,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// poolWithCycles gives a pool n holders that wait for tables, whose n holders wait for the pool. One
-// more holder is running, so there is no deadlock until the size is lowered.
+// poolWithCycles gives a pool n holders that wait for tables, whose n holders wait for the pool.
+// One more holder is running, so there is no deadlock until the size is lowered.
 func poolWithCycles(t *testing.T, n int) *machinetest.Fleet {
 	f := machinetest.NewFleet(t)
 	for i := range n + 1 {

@@ -232,8 +232,8 @@ type ResizeRequest struct {
 	Lock  string                 `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`
 	// The number of slots. 0 pauses the pool. If it is unset, the stored size is removed.
 	Size *uint32 `protobuf:"varint,2,opt,name=size,proto3,oneof" json:"size,omitempty"`
-	// Fail with REASON_NOT_A_POOL if the lock has neither a size nor a limit (see Lock.limit), so that
-	// a misspelled name does not go unnoticed.
+	// Fail with REASON_NOT_A_POOL if the lock has neither a size nor a limit (see Lock.limit), so
+	// that a misspelled name does not go unnoticed.
 	RequirePool   bool `protobuf:"varint,3,opt,name=require_pool,json=requirePool,proto3" json:"require_pool,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

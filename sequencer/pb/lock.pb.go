@@ -1745,7 +1745,8 @@ type GetSessionResponse struct {
 	// The number of such locks, including those that were left out.
 	ContendedCount uint32 `protobuf:"varint,4,opt,name=contended_count,json=contendedCount,proto3" json:"contended_count,omitempty"`
 	// If requested, the sessions that it blocks, breadth first and each once. The search follows only
-	// the locks that the user may see. At most 1,000, or fewer if they are large or hold many locks.
+	// the locks that the user may see, and no queue that a pause holds up. At most 1,000, or fewer if
+	// they are large or hold many locks.
 	Blocked []*GetSessionResponse_Blocked `protobuf:"bytes,5,rep,name=blocked,proto3" json:"blocked,omitempty"`
 	// Set if the search for blocked sessions stopped at one of those limits.
 	BlockedTruncated bool `protobuf:"varint,6,opt,name=blocked_truncated,json=blockedTruncated,proto3" json:"blocked_truncated,omitempty"`

@@ -1573,8 +1573,8 @@ type Event struct {
 	Blocker     *Event `protobuf:"bytes,23,opt,name=blocker,proto3" json:"blocker,omitempty"`
 	HolderCount uint32 `protobuf:"varint,24,opt,name=holder_count,json=holderCount,proto3" json:"holder_count,omitempty"`
 	WaiterCount uint32 `protobuf:"varint,25,opt,name=waiter_count,json=waiterCount,proto3" json:"waiter_count,omitempty"`
-	// For a deadlock: the number of deadlocked sessions, and about 4 KiB of them, with no metadata but
-	// their hosts.
+	// For a deadlock: the number of deadlocked sessions, and about 4 KiB of them, with no metadata
+	// but their hosts.
 	CycleSize  uint32         `protobuf:"varint,27,opt,name=cycle_size,json=cycleSize,proto3" json:"cycle_size,omitempty"`
 	Deadlocked []*SessionInfo `protobuf:"bytes,28,rep,name=deadlocked,proto3" json:"deadlocked,omitempty"`
 	// The limit that a request names, or under which a lease was granted (N11, N16). For SIZE_SET and

@@ -129,6 +129,9 @@ func (v *view) blockedBy(root machine.SessionInfo) (blocked []*pb.GetSessionResp
 			seen[l.Name] = true
 			// One more than fits on the page is needed, because root may be among them.
 			d := v.describe(l, lockactor.Describe{MaxWaiters: wire.MaxPageItems - len(page.Items) + 1})
+			if l.Size.Pauses(&d.Waiters[0].Options) {
+				continue // the queue waits for an admin, and not for the holder
+			}
 			for i := range l.Waiters {
 				if page.Full() {
 					return page.Items, true

@@ -276,6 +276,10 @@ func TestN16_PauseIsARootBlocker(t *testing.T) {
 	f.Resize("pool", 0)
 	const pause = " holds=pool waiters=1 wait=0s awaits= chain=2,next size=0 blocked=2"
 	machinetest.WantLines(t, statsOf(f, access.Local()).Roots, describe, pause)
+	req := &pb.Request{Op: &pb.Request_GetSession{GetSession: &pb.GetSessionRequest{SessionId: "holder", Blocked: true}}}
+	if resp, _ := Answer(f.Reader(), req, f.Now(), access.Local()); len(resp.GetGetSession().Blocked) > 0 {
+		t.Errorf("the holder of a paused pool is said to block %v", resp.GetGetSession().Blocked)
+	}
 	f.Close("holder")
 	stats := statsOf(f, access.Local())
 	machinetest.WantLines(t, stats.Roots, describe, pause)

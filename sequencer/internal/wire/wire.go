@@ -97,8 +97,8 @@ func Cycle(cycle []lease.Wait) []*pb.WaitEdge {
 	return out
 }
 
-// RedactDeadlock hides the parts of a deadlock's event that concern locks that the user may not see.
-// It leaves other events as they are.
+// RedactDeadlock hides the parts of a deadlock's event that concern locks that the user may not
+// see. It leaves other events as they are.
 func RedactDeadlock(e *pb.Event, user *access.User) {
 	RedactCycle(e.Cycle, user)
 	if e.ClosedBy == nil || user.Has(access.RoleViewer, e.ClosedBy.Lock) {

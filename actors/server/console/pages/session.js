@@ -58,7 +58,6 @@ export function view(app, data) {
   }
   const isWaiting = chain.links.length > 0;
   const awaited = contended.filter((lock) => !isQueuePaused(lock));
-  const behind = withoutPausedQueues(session.info, blocked, contended);
   const graph =
     isWaiting || awaited.length > 0
       ? chainGraph(session.info, awaited, chain)
@@ -75,22 +74,11 @@ export function view(app, data) {
         card("Wait chain", null, graph),
         session.requestedCount > 1 && requestCard(app, session),
         session.leaseCount > 0 && leasesCard(app, session, contended, contendedCount),
-        behind.length > 0 && blockedCard(behind, blockedTruncated),
+        blocked.length > 0 && blockedCard(blocked, blockedTruncated),
       ],
       [detailsCard(app, session), metadataCard(session.info), problemsCard],
     ),
   ];
-}
-
-// Leaves out the sessions that wait for a pause of one of this session's pools, directly or through
-// others. The server lists each blocked session after the holder that it waits for.
-function withoutPausedQueues(self, blocked, contended) {
-  const paused = new Set(contended.filter(isQueuePaused).map((lock) => lock.name));
-  const blockers = new Set([self.id]);
-  for (const { waiter, lock, holder } of blocked) {
-    if (blockers.has(holder.id) && !paused.has(lock)) blockers.add(waiter.session.id);
-  }
-  return blocked.filter(({ waiter }) => blockers.has(waiter.session.id));
 }
 
 const blockedCard = (blocked, truncated) =>

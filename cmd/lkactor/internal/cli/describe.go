@@ -130,8 +130,8 @@ func WaitNotice(lock string, resp *pb.AcquireResponse) string {
 	return line + SizeClause(resp.Size)
 }
 
-// SizeClause returns a clause to append to a line about a lock with a stored size, as in "; an admin
-// has paused the pool". It is empty if size is nil.
+// SizeClause returns a clause to append to a line about a lock with a stored size, as in "; an
+// admin has paused the pool". It is empty if size is nil.
 func SizeClause(size *uint32) string {
 	if size == nil {
 		return ""

@@ -45,7 +45,8 @@ func printed(t *testing.T, fn func(*cli.Reporter) error) string {
 	return text.String()
 }
 
-// why returns the root blocker as JSON, its remedy and the rest of the output of "lkactor why name".
+// why returns the root blocker as JSON, its remedy and the rest of the output of "lkactor why
+// name".
 func why(t *testing.T, c *client.Client, name string) string {
 	t.Helper()
 	tree := newWaitTree(c, false)

@@ -270,7 +270,7 @@ func (t *waitTree) addLock(ctx context.Context, name string, depth int) error {
 	if depth == 0 {
 		t.lock = lock
 		if len(lock.Waiters) > 0 {
-			t.blamePause(lock, lock.Waiters[0])
+			t.notePauseAsBlocker(lock, lock.Waiters[0])
 		}
 	}
 	t.locks[name] = cli.APIJSON{Message: lock}
@@ -356,7 +356,7 @@ func (t *waitTree) addLink(
 		return nil
 	}
 	t.addWaiter(lock, link.Waiter, depth)
-	t.blamePause(lock, link.Waiter)
+	t.notePauseAsBlocker(lock, link.Waiter)
 	if t.expanded[lock.Name] {
 		return nil
 	}

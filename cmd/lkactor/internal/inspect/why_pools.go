@@ -69,10 +69,10 @@ func (t *waitTree) notePaused(lock string) {
 	}
 }
 
-// blamePause records the pause of lock as the root blocker if w would go on waiting after all the
-// holders had left. That is so if w wants a slot, or is queued behind a request that does (N16).
-// Call it before following the holders, because the first root blocker counts.
-func (t *waitTree) blamePause(lock *pb.Lock, w *pb.Waiter) {
+// notePauseAsBlocker records the pause of lock as the root blocker if w would go on waiting after
+// all the holders had left. That is so if w wants a slot, or is queued behind a request that does
+// (N16). Call it before following the holders, because the first root blocker counts.
+func (t *waitTree) notePauseAsBlocker(lock *pb.Lock, w *pb.Waiter) {
 	wantsSlotFirst := func(other *pb.Waiter) bool { return other.Limit > 0 && other.Position < w.Position }
 	if isPause(lock.Size) && (w.Limit > 0 || slices.ContainsFunc(lock.Waiters, wantsSlotFirst)) {
 		t.noteBlocker(pauseOf(lock.Name))
