@@ -159,9 +159,7 @@ func (l *Lock) acquire(c *Acquire, r *Response) error {
 		return nil
 	}
 
-	if o.Limit != 0 {
-		l.limit = o.Limit
-	}
+	l.limit = cmp.Or(l.limit, o.Limit) // only a grant replaces a known limit
 	n := l.newNode(request)
 	if !mustWait {
 		l.grant(n, c.Now, r)
@@ -255,6 +253,7 @@ func (l *Lock) grant(n *node, now lease.Instant, r *Response) *lease.Event {
 		n.Deadline = now.Add(n.TTL)
 	}
 	if n.Limit != 0 {
+		l.limit = n.Limit
 		n.Limit = l.size.Limit(n.Limit) // so that the slot stays below it, however the size changes
 		n.Slot = l.slots.lowestFree()
 	}

@@ -86,6 +86,21 @@ func TestN16_SizeReplacesExtremeLimits(t *testing.T) {
 	}
 }
 
+func TestN16_RequestThatGivesUpDoesNotChangeTheJobsLimit(t *testing.T) {
+	f := machinetest.NewFleet(t)
+	f.Resize("pool", 0)
+	f.AcquireSlot("job", "pool", 4)
+	f.AcquireSlot("stray", "pool", 8)
+	f.Close("stray")
+	if got := f.Resize("pool", 0).Limit; got != 4 {
+		t.Errorf("got the limit %d, want 4", got)
+	}
+	f.AcquireSlot("newer", "pool", 6)
+	if got := f.Resize("pool", 2).Limit; got != 6 {
+		t.Errorf("after a grant, got the limit %d, want 6", got)
+	}
+}
+
 func TestN16_SizesAreLimited(t *testing.T) {
 	f := machinetest.NewFleet(t)
 	for i := range 10_000 {

@@ -1137,8 +1137,9 @@ type Lock struct {
 	MinHold     *MinHold  `protobuf:"bytes,6,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
 	// The last token issued, or the token floor if the lock has no record (E4).
 	LastToken int64 `protobuf:"varint,7,opt,name=last_token,json=lastToken,proto3" json:"last_token,omitempty"`
-	// The limit that the lock's jobs name: that of the last request that had one and was queued or
-	// granted, or 0 if there was none (N11). It outlasts that request.
+	// The limit that the lock's jobs name: that of the last request that was granted a slot or,
+	// before any was, of the first that was queued for one (N11). It outlasts that request, and is 0
+	// if there was none.
 	Limit uint32 `protobuf:"varint,8,opt,name=limit,proto3" json:"limit,omitempty"`
 	// The number of slots that an admin has stored. It replaces the limit of every request that has
 	// one, and 0 pauses the pool (N16).

@@ -60,6 +60,7 @@ func (m *Live) grant(c *claim) {
 	m.records[c.lock] = r
 	m.recordVersion(c)
 	c.token = r.counter
+	m.rememberLimit(c)
 	c.since = m.now
 	c.deadline = never
 

@@ -40,9 +40,9 @@ func (m *Live) limitInForce(c *claim) uint32 {
 // isPaused reports whether c waits for an admin, whatever holds its lock (N16).
 func (m *Live) isPaused(c *claim) bool { return m.limitInForce(c) == 0 }
 
-// rememberLimit is called for a request that is queued or granted on reaching its lock (N16).
+// rememberLimit is called when a request is queued, and when it is granted (N16).
 func (m *Live) rememberLimit(c *claim) {
-	if c.limit > 0 {
+	if c.limit > 0 && (c.token != 0 || m.limits[c.lock] == 0) {
 		m.limits[c.lock] = c.limit
 	}
 }

@@ -164,7 +164,6 @@ func (m *Live) takeInOrder(r *acquisition) {
 		}
 		m.note("N15 takes a lock ahead of its queue", len(onLock(m.queue, c.lock)) > 0)
 		m.note("N15 takes a lock while queued", r.session.waiting())
-		m.rememberLimit(c)
 		m.grant(c)
 	}
 }
