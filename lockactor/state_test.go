@@ -135,6 +135,16 @@ func TestLoadWithInvalidCommandChangesNothing(t *testing.T) {
 	}
 }
 
+func TestLoadWithInvalidCommandKeepsTheSize(t *testing.T) {
+	size := &lease.Size{Slots: 2}
+	h := newHarness(t, State{Name: "L", Limit: 4, Size: size})
+	other := State{Name: "M", Limit: 8, Size: &lease.Size{Slots: 1}}
+	_, err := h.lock.Handle(&Load{State: other, Then: &Acquire{}}, new(Response))
+	if s := handle[*State](h, &GetState{}); err == nil || s.Limit != 4 || s.Size != size {
+		t.Errorf("got error %v and state %+v, want an error, the limit 4 and the size 2", err, s)
+	}
+}
+
 func TestResponsesShareNothingWithTheLock(t *testing.T) {
 	h := newBusyHarness(t)
 	state := handle[*State](h, &GetState{})
