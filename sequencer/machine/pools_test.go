@@ -69,6 +69,24 @@ func TestN16_ResizeSparesASessionThatAnAbortFrees(t *testing.T) {
 	}
 }
 
+// A request with the limit 1 has the need of an exclusive one, unless a size replaces that limit.
+// With the size 2, aborting the exclusive request ahead raises its need, which ends the deadlock.
+func TestN16_AbortRaisesANeedToTheSize(t *testing.T) {
+	f := machinetest.NewFleet(t)
+	f.Resize("table", 2)
+	f.AcquireSlot("running", "table", 1)
+	f.AcquireSlot("outside", "table", 1)
+	for _, holder := range []string{"running", "spared", "victim"} {
+		f.AcquireSlot(holder, "pool", 3)
+	}
+	f.AcquireSlot("outside", "pool", 3)
+	f.Acquire("victim", "table")
+	f.AcquireSlot("spared", "table", 1)
+	if resp := f.Resize("pool", 1); resp.VictimCount != 1 || resp.WaiterCount != 1 {
+		t.Errorf("got %v, want 1 victim and 1 waiter", resp)
+	}
+}
+
 // The graph must not take the limit 1 for an exclusive request, or the highest limit for none.
 func TestN16_SizeReplacesExtremeLimits(t *testing.T) {
 	for _, test := range []struct{ limit, size, victims int }{{1, 2, 0}, {math.MaxUint32, 1, 1}} {
