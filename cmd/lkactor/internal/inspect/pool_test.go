@@ -113,7 +113,7 @@ func TestWhyNamesASize(t *testing.T) {
 	f.AcquireSlot("job", "pool", 8)
 	for _, name := range []string{"pool", "job"} {
 		wantTexts(t, why(t, c, name), "blocked by running", `"pause":false`, `"size":1`,
-			"pool was resized to 1 0s ago by an admin; its jobs name the limit 8")
+			"pool was resized to 1 slot 0s ago by an admin; its jobs name the limit 8")
 	}
 	overview := printed(t, func(out *cli.Reporter) error { return printOverview(t.Context(), c, out) })
 	wantTexts(t, strings.Join(strings.Fields(overview), " "), "LOCK SIZE", "running - pool 1 ")

@@ -53,7 +53,7 @@ func (t *waitTree) addSize(lock *pb.Lock, depth int) {
 	if lock.Size == nil {
 		return
 	}
-	change := fmt.Sprint("resized to ", *lock.Size)
+	change := "resized to " + english.Plural(int(*lock.Size), "slot", "")
 	if isPause(lock.Size) {
 		change = "paused"
 		t.notePaused(lock.Name)
@@ -92,7 +92,8 @@ func pausedRequests(s *pb.Session) (pools []string) {
 // addResumeCommands says how to end the pauses in the text. It leaves out that of the root blocker,
 // whose remedy is printed first.
 func (t *waitTree) addResumeCommands() {
-	others := slices.DeleteFunc(t.paused, func(lock string) bool { return t.blocker.isPause() && t.blocker.lock == lock })
+	isRoot := func(lock string) bool { return t.blocker.isPause() && t.blocker.lock == lock }
+	others := slices.DeleteFunc(slices.Clone(t.paused), isRoot)
 	for i, lock := range others {
 		if i == maxPausedPools && !t.all {
 			t.addOmission(0, english.Plural(len(others)-i, "more paused pool", ""))
