@@ -62,8 +62,8 @@ var (
 	// user is not allowed to make the request. Once Dial has succeeded, a call that fails
 	// authentication is retried for 15 s.
 	ErrPermissionDenied = transport.ErrPermissionDenied
-	// ErrNotPool means that a size was to be changed for a lock that has none, and of which no job is
-	// known to have asked for a slot. The name is probably misspelled. Nothing has changed.
+	// ErrNotPool means that SetPoolSize or UnsetPoolSize named a lock that has no stored size, and
+	// that no job is known to have used as a pool. The name may be misspelled. Nothing has changed.
 	ErrNotPool = transport.ErrNotPool
 	// ErrStopped means that the embedded engine has stopped.
 	ErrStopped = transport.ErrStopped

@@ -119,7 +119,8 @@ func (l *Lease) Lock() string { return l.granted.Lock }
 // Token returns the fencing token, which increases with every grant of the lock.
 func (l *Lease) Token() Token { return Token(l.granted.Token) }
 
-// Slot returns the lease's semaphore slot, counting from 0, if it was acquired with [Limit].
+// Slot returns the lease's semaphore slot, counting from 0, if it was acquired with [Limit]. The
+// slot can reach or exceed that limit if an admin has stored a larger size (N16).
 func (l *Lease) Slot() (slot int, ok bool) { return int(l.granted.GetSlot()), l.granted.Slot != nil }
 
 // Scope returns the name under which an external store should compare tokens: the name of the lock,

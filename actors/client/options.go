@@ -82,7 +82,8 @@ func Shared() Option {
 }
 
 // Limit uses the lock as a semaphore: the lease is shared and is granted once the lock has fewer
-// than n holders. See [Lease.Slot] and [Lease.Scope].
+// than n holders. A size that an admin has stored with [Client.SetPoolSize] replaces n. See
+// [Lease.Slot] and [Lease.Scope].
 func Limit(n uint32) Option {
 	return func(o *acquireOptions) {
 		if n > 0 {

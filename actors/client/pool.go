@@ -20,7 +20,8 @@ import (
 //
 // SetPoolSize returns [ErrNotPool] if no job is known to have used the lock as a pool, unless force
 // is set. It returns [ErrInvalidArgument] for a negative size, and [ErrLimitExceeded] if 10,000
-// other locks have one. It is retried like [Client.Write], so it can return [ErrOutcomeUnknown].
+// other locks have a size. Like [Client.Write], it is retried only if it certainly had no effect,
+// so it can return [ErrOutcomeUnknown].
 func (c *Client) SetPoolSize(ctx context.Context, lock string, size int, force bool) (*ResizeResult, error) {
 	if size < 0 || int64(size) > math.MaxUint32 {
 		return nil, fmt.Errorf("resize %q: %w: the size must be from 0, which pauses the pool, to %d, got %d",
@@ -30,7 +31,8 @@ func (c *Client) SetPoolSize(ctx context.Context, lock string, size int, force b
 }
 
 // UnsetPoolSize removes the size that [Client.SetPoolSize] has stored, so that the jobs' own limits
-// apply again. It succeeds for a pool that has none, and is otherwise like SetPoolSize.
+// apply again. It succeeds for a pool that has no size, but returns [ErrNotPool] if no job is known
+// to have used that lock as a pool. It is otherwise like SetPoolSize.
 func (c *Client) UnsetPoolSize(ctx context.Context, lock string) (*ResizeResult, error) {
 	return c.resize(ctx, &pb.ResizeRequest{Lock: lock, RequirePool: true})
 }

@@ -50,8 +50,8 @@ func (w *wait) limit(timeout time.Duration, hasOnWait bool) time.Duration {
 // currentUntil returns until when a response that arrives now counts as current.
 func (w *wait) currentUntil() time.Time { return time.Now().Add(w.maxSilence) }
 
-// obstacleAt describes a lock that a response, which arrives now, reports as unavailable. The
-// response may be nil.
+// obstacleAt returns the obstacle for a lock that the service has just reported as unavailable.
+// resp may be nil.
 func (w *wait) obstacleAt(lock string, resp *pb.AcquireResponse) backlog.Obstacle {
 	o := backlog.Obstacle{Lock: lock, Until: w.currentUntil()}
 	if resp != nil {
