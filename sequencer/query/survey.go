@@ -182,8 +182,8 @@ func (s *survey) visit(lock string) *queue {
 	return q
 }
 
-// visitHolders is the part of visit for a lock whose queue depends on its holders, of which the
-// first are given.
+// visitHolders credits the waiters of q to the lock's holders, and visits the queues in which those
+// wait. holders lists the first holders; if none of them is a root, it fetches more.
 func (s *survey) visitHolders(q *queue, holders []lease.Entry) {
 	isRoot := func(holder lease.Entry) bool { return s.blockerOf(holder.Client).root }
 	limit := min(maxExtraHolders-s.extraHolders, q.lock.Holders)

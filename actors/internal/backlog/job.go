@@ -197,7 +197,8 @@ func (j *Job) Queued(busy Obstacle) {
 	j.accept()
 }
 
-// Granted ends the attempt of a job that has its locks. until is as in an [Obstacle].
+// Granted ends the attempt of a job that has its locks. The jobs behind it may consider its first
+// lock busy until the given time; see [Obstacle].
 func (j *Job) Granted(until time.Time) {
 	b := j.backlog
 	b.lock()

@@ -86,7 +86,7 @@ func explainNegativeSize(_ *cobra.Command, err error) error {
 		return err
 	}
 	word := "-" + unknown.GetSpecifiedShortnames()
-	if _, notNumber := strconv.ParseFloat(word, 64); notNumber != nil {
+	if _, parseErr := strconv.ParseFloat(word, 64); parseErr != nil {
 		return err
 	}
 	return fmt.Errorf("%w, got %q", errSize, word)

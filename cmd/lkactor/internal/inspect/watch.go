@@ -122,7 +122,8 @@ func formatEvent(e *pb.Event) string {
 	case s != nil:
 		fmt.Fprintf(&text, " (replaced by version %d, which the lock has recorded)", s.Latest)
 	}
-	if resize := e.ClosedBy; resize != nil { // only the history also has it for an acquire
+	// Watch sets ClosedBy only for a deadlock that a resize has caused.
+	if resize := e.ClosedBy; resize != nil {
 		fmt.Fprintf(&text, " (caused by the resize of %s)", escape.Terminal(resize.Lock))
 	}
 	for _, edge := range e.Cycle {

@@ -68,7 +68,7 @@ func (h *historyTracer) describeResize(r *pb.Event) *Event {
 
 	l := h.lock(r.Lock)
 	l.pool = e.Pool
-	l.lastEnd = e.Text
+	l.lastChange = e.Text
 	// A resize has no session, but it belongs to the trace of each job whose wait it changes.
 	for _, request := range l.waiters {
 		e.others = append(e.others, request.session)

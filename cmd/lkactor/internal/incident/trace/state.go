@@ -157,7 +157,7 @@ func (s *State) Locks(at Time, lock, client string) []*LockState {
 // markCircular sets Circular in the claims, which must be sorted by lock, with the requests last
 // and in queue order.
 func (s *State) markCircular(claims []*Claim) {
-	// A request that needs all holders to leave cannot have a circular one.
+	// A holder can be circular only if a waiter could be granted the lock while that holder stays.
 	mayPassHolders := func(c *Claim) bool {
 		return c.Kind == Queued && c.options.Limit > 0 && s.sizeOf(c.Lock).Limit(c.options.Limit) != 1
 	}
