@@ -87,7 +87,8 @@ type FindCircular struct {
 // form no cycle, and lead from every waiter to a session or minimum hold that is not waiting.
 type Circular map[string]map[*lease.ClientInfo]bool
 
-// A Response is the outcome of a command.
+// A Response is the outcome of a command. Victims and Circular are new each time, so a copy of a
+// reused Response stays valid.
 type Response struct {
 	// Victims is the result of FindVictims, in abort order.
 	Victims []*lease.ClientInfo

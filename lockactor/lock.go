@@ -58,7 +58,7 @@ func (l *Lock) Handle(request any, r *Response) (response any, err error) {
 		return l.unload()
 	}
 
-	*r = Response{OK: true, Events: r.Events[:0]}
+	*r = Response{Result: Result{OK: true}, Events: r.Events[:0]}
 	if err := l.execute(request, r); err != nil {
 		return nil, err
 	}
@@ -165,6 +165,7 @@ func (l *Lock) acquire(c *Acquire, r *Response) error {
 	n := l.newNode(request)
 	if !mustWait {
 		l.grant(n, c.Now, r)
+		r.Lease = n.Entry
 		return nil
 	}
 	if version := l.skips.version(); version != 0 && version < n.Latest {
@@ -271,13 +272,10 @@ func (l *Lock) grant(n *node, now lease.Instant, r *Response) *lease.Event {
 // there are now too many.
 func (l *Lock) resize(c *Resize, r *Response) {
 	l.size = nil
-	eventType := lease.EventSizeRemoved
 	if c.Slots != nil {
 		l.size = &lease.Size{Slots: *c.Slots, User: c.User, Since: c.Now}
-		eventType = lease.EventSizeSet
 	}
-	resized := r.emit(eventType, 0, c.Now, &lease.Entry{Lock: l.name, Options: lease.Options{Limit: l.limit}})
-	resized.Detail = &lease.EventDetail{User: c.User, Size: l.size}
+	r.Events = append(r.Events, lease.ResizeEvent(c.Now, l.name, l.limit, l.size, c.User))
 	l.advance(c.Now, r)
 }
 
@@ -288,12 +286,12 @@ func (l *Lock) renew(c *Renew, r *Response) bool {
 	}
 	// A session's renew never shortens a lease, because it may be a late duplicate (N7).
 	notExtended := c.ExtendOnly && c.Deadline <= n.Deadline
-	if n.Revoked || notExtended {
-		return true
+	if !n.Revoked && !notExtended {
+		n.Deadline = c.Deadline
+		heap.Fix(&l.deadlines, int(n.heapIndex))
+		r.emit(lease.EventRenewed, 0, c.Now, &n.Entry)
 	}
-	n.Deadline = c.Deadline
-	heap.Fix(&l.deadlines, int(n.heapIndex))
-	r.emit(lease.EventRenewed, 0, c.Now, &n.Entry)
+	r.Lease = n.Entry
 	return true
 }
 
@@ -325,6 +323,7 @@ func (l *Lock) release(c *Release, r *Response) bool {
 		return true
 	}
 	l.withdraw(n, c.Cause, c.Now, r)
+	r.Withdrawn = true
 	return true
 }
 

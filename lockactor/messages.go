@@ -139,15 +139,26 @@ type RaiseFloor struct {
 
 // A Response is the outcome of a command.
 type Response struct {
+	Result
+	// Events lists the changes in order.
+	Events []lease.Event
+	// Summary describes the lock after the command.
+	Summary Summary
+}
+
+// A Result is what a command has done for its sender. Unlike the events of a reused [Response], a
+// copy of it stays valid after the next command.
+type Result struct {
 	// OK is false if the command failed. A failure is an ordinary outcome of the rules, such as the
 	// release of a lease that has expired.
 	OK bool
 	// Joined is set if a queued request was granted while the lock had other holders.
 	Joined bool
-	// Events lists the changes in order.
-	Events []lease.Event
-	// Summary describes the lock after the command.
-	Summary Summary
+	// Withdrawn is set if a Release has removed a queued request, and not a lease.
+	Withdrawn bool
+	// Lease is the lease that an Acquire has been granted at once, or that a Renew has found. Otherwise
+	// it is zero.
+	Lease lease.Entry
 }
 
 // emit appends an event about entry and returns it.

@@ -81,8 +81,20 @@ func (e *Event) IsExpiry() bool {
 	return e.Type == EventLeaseEnded && (e.Cause == CauseExpired || e.Cause == CauseSessionExpired)
 }
 
-// IsResize reports whether e stores or removes the size of a pool.
-func (e *Event) IsResize() bool { return e.Type == EventSizeSet || e.Type == EventSizeRemoved }
+// ResizeEvent returns the event by which a user gives a lock a size, or removes it if size is nil.
+// The limit is the one that the lock's jobs name.
+func ResizeEvent(at Instant, lock string, limit uint32, size *Size, user string) Event {
+	e := Event{
+		Type:   EventSizeSet,
+		At:     at,
+		Entry:  Entry{Lock: lock, Options: Options{Limit: limit}},
+		Detail: &EventDetail{User: user, Size: size},
+	}
+	if size == nil {
+		e.Type = EventSizeRemoved
+	}
+	return e
+}
 
 // EventDetail holds the rarely used fields of an [Event].
 type EventDetail struct {

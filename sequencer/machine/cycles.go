@@ -167,8 +167,8 @@ func (m *Machine) abort(victim *clientRecord) (joined bool) {
 		return joined
 	}
 	for _, held := range m.leases(victim) {
-		response := m.releaseLock(held.Lock, lockactor.Release{Client: victim.info, Cause: cause})
-		joined = joined || response.Joined
+		result := m.releaseLock(held.Lock, lockactor.Release{Client: victim.info, Cause: cause})
+		joined = joined || result.Joined
 	}
 	m.emitClientEvent(lease.EventClientEnded, cause, victim)
 	m.clients.remove(victim.info.Name, victim.info.Index)

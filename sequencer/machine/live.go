@@ -192,8 +192,8 @@ func (m *Machine) changeStore(lock, key string, token lease.Token, command any) 
 	}
 
 	l = m.ensureLock(lock)
-	response := m.commandLock(l, command)
-	if !response.OK {
+	result := m.commandLock(l, command)
+	if !result.OK {
 		return nil, m.rejectWrite(l, key, token, command)
 	}
 	return l, nil

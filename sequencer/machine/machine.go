@@ -192,7 +192,8 @@ func (m *Machine) addClient(key string, info *lease.ClientInfo) *clientRecord {
 	return c
 }
 
-// lockChanged forwards the events of one command to the graph, the clients and the observer.
+// lockChanged forwards the events of one command to the graph, the clients and the observer. It must
+// send no command to a lock, because that would overwrite the events.
 func (m *Machine) lockChanged(l *lockRecord, events []lease.Event) {
 	m.updateGraph(l, events)
 	for i := range events {

@@ -14,6 +14,9 @@ import (
 //
 // A command gives its lock or client an actor if it has none, and takes the actor away once the
 // lock or client is idle. A query never does: it answers for an idle one from the machine's data.
+//
+// The actors of one kind share a response, which their next command overwrites. No pointer to it
+// leaves this file: the methods return copies of what the rules need.
 
 // outbox holds one message of each frequent type. An actor keeps no pointer to a request, so
 // reusing the message after its response saves an allocation.
@@ -53,9 +56,8 @@ func (l *lockRecord) String() string   { return fmt.Sprintf("actor of lock %q", 
 func (c *clientRecord) String() string { return fmt.Sprintf("actor of client %q", c.info.Name) }
 func (*graphRecord) String() string    { return "deadlock actor" }
 
-// commandLock sends a command to a lock, and passes the changes on; see lockChanged. The response
-// is valid until the next command to any lock.
-func (m *Machine) commandLock(l *lockRecord, command any) *lockactor.Response {
+// commandLock sends a command to a lock, and passes the changes on; see lockChanged.
+func (m *Machine) commandLock(l *lockRecord, command any) lockactor.Result {
 	m.preserveLock(l)
 	if l.actor == nil {
 		// The state leaves the record with the message, and belongs to the actor from then on.
@@ -67,7 +69,7 @@ func (m *Machine) commandLock(l *lockRecord, command any) *lockactor.Response {
 	must(l, err)
 	m.outbox.load = lockactor.Load{}
 	m.lockChanged(l, response.Events)
-	return response
+	return response.Result
 }
 
 // loadLock gives a lock that has no actor the given state.
@@ -113,7 +115,7 @@ func (m *Machine) unloadLock(l *lockRecord) {
 }
 
 // acquireLock sends cmd to a lock, at the current instant.
-func (m *Machine) acquireLock(l *lockRecord, cmd lockactor.Acquire) *lockactor.Response {
+func (m *Machine) acquireLock(l *lockRecord, cmd lockactor.Acquire) lockactor.Result {
 	cmd.Now = m.now
 	m.outbox.acquire = cmd
 	return m.commandLock(l, &m.outbox.acquire)
@@ -124,12 +126,6 @@ func (m *Machine) grantTurn(l *lockRecord) { m.commandLock(l, &lockactor.GrantTu
 // startLease makes the TTL and the minimum hold of a set's lease count from now (N15).
 func (m *Machine) startLease(c *clientRecord, claim lease.Claim) {
 	m.changeEntry(claim.Lock, &lockactor.Start{Now: m.now, Client: c.info, TTL: claim.TTL, MinHold: claim.MinHold})
-}
-
-// resizeLock stores or removes the size of a lock, and returns the event for that.
-func (m *Machine) resizeLock(l *lockRecord, slots *uint32) *lease.Event {
-	response := m.commandLock(l, &lockactor.Resize{Now: m.now, Slots: slots, User: m.live.user})
-	return new(response.Events[0])
 }
 
 // isFree reports whether a request with the given arrival number could be granted a claim now.
@@ -146,7 +142,7 @@ func (m *Machine) isFree(claim *lease.Claim, number uint64) bool {
 }
 
 // renewLease sends cmd to the named lock, at the current instant.
-func (m *Machine) renewLease(lock string, cmd lockactor.Renew) *lockactor.Response {
+func (m *Machine) renewLease(lock string, cmd lockactor.Renew) lockactor.Result {
 	cmd.Now = m.now
 	m.outbox.renew = cmd
 	return m.changeEntry(lock, &m.outbox.renew)
@@ -154,7 +150,7 @@ func (m *Machine) renewLease(lock string, cmd lockactor.Renew) *lockactor.Respon
 
 // releaseLock sends cmd to the named lock, at the current instant. It ends a lease or withdraws a
 // queued request.
-func (m *Machine) releaseLock(lock string, cmd lockactor.Release) *lockactor.Response {
+func (m *Machine) releaseLock(lock string, cmd lockactor.Release) lockactor.Result {
 	cmd.Now = m.now
 	m.outbox.release = cmd
 	return m.changeEntry(lock, &m.outbox.release)
@@ -167,10 +163,10 @@ func (m *Machine) revokeLease(c *clientRecord, lock string, cause lease.Cause) {
 
 // changeEntry sends a command about a lease or request to the named lock. If the lock has no
 // record, the command fails without creating one.
-func (m *Machine) changeEntry(lock string, command any) *lockactor.Response {
+func (m *Machine) changeEntry(lock string, command any) lockactor.Result {
 	l := m.locks.get(lock)
 	if l == nil {
-		return new(lockactor.Response)
+		return lockactor.Result{}
 	}
 	return m.commandLock(l, command)
 }
@@ -316,10 +312,10 @@ func (m *Machine) revocableLeases(c *clientRecord) []lease.Entry {
 	return ask[[]lease.Entry](c, c.actor, &clientactor.ListLeases{Limit: c.Leases, SkipRevoked: true})
 }
 
-func (m *Machine) commandGraph(command any) *deadlock.Response {
+func (m *Machine) commandGraph(command any) deadlock.Response {
 	response := ask[*deadlock.Response](&m.graph, m.graph.actor, command)
 	m.graph.Summary = response.Summary
-	return response
+	return *response
 }
 
 func (m *Machine) sendToGraph(l *lockRecord, events []lease.Event) {

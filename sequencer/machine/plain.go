@@ -64,9 +64,9 @@ func (m *Machine) doAcquire(op *lease.Operation) lease.Result {
 	}
 
 	l := m.ensureLock(op.Lock)
-	response := m.acquireLock(l, lockactor.Acquire{Client: c.info, Options: lease.Options{Mode: op.Mode, TTL: op.TTL}})
-	if e := &response.Events[0]; e.Type == lease.EventGranted {
-		return lease.Result{Outcome: lease.Granted, Token: e.Token, ExpiresAt: e.Deadline}
+	result := m.acquireLock(l, lockactor.Acquire{Client: c.info, Options: lease.Options{Mode: op.Mode, TTL: op.TTL}})
+	if result.Lease.Granted() {
+		return lease.Result{Outcome: lease.Granted, Token: result.Lease.Token, ExpiresAt: result.Lease.Deadline}
 	}
 
 	// The result describes the request after all aborts (D7).
@@ -87,12 +87,11 @@ func (m *Machine) doRenew(op *lease.Operation) lease.Result {
 	if c == nil {
 		return failure(lease.NotHolder)
 	}
-	response := m.renewLease(op.Lock, lockactor.Renew{Client: c.info, Deadline: m.now.Add(op.TTL)})
-	if !response.OK {
+	result := m.renewLease(op.Lock, lockactor.Renew{Client: c.info, Deadline: m.now.Add(op.TTL)})
+	if !result.OK {
 		return failure(lease.NotHolder)
 	}
-	renewed := &response.Events[0]
-	return lease.Result{Outcome: lease.Renewed, Token: renewed.Token, ExpiresAt: renewed.Deadline}
+	return lease.Result{Outcome: lease.Renewed, Token: result.Lease.Token, ExpiresAt: result.Lease.Deadline}
 }
 
 // doRelease implements L4 and L5.
@@ -101,11 +100,11 @@ func (m *Machine) doRelease(op *lease.Operation) lease.Result {
 	if c == nil {
 		return failure(lease.NotHolder)
 	}
-	response := m.releaseLock(op.Lock, lockactor.Release{Client: c.info, Cause: lease.CauseReleased})
-	if !response.OK {
+	result := m.releaseLock(op.Lock, lockactor.Release{Client: c.info, Cause: lease.CauseReleased})
+	if !result.OK {
 		return failure(lease.NotHolder)
 	}
-	if response.Events[0].Type == lease.EventWithdrawn {
+	if result.Withdrawn {
 		return lease.Result{Outcome: lease.Withdrawn}
 	}
 	return lease.Result{Outcome: lease.Released}
@@ -114,8 +113,8 @@ func (m *Machine) doRelease(op *lease.Operation) lease.Result {
 // doWrite implements F1.
 func (m *Machine) doWrite(op *lease.Operation) lease.Result {
 	l := m.ensureLock(op.Lock)
-	response := m.commandLock(l, &lockactor.Write{Key: op.Key, Value: op.Value, Token: op.Token})
-	if !response.OK {
+	result := m.commandLock(l, &lockactor.Write{Key: op.Key, Value: op.Value, Token: op.Token})
+	if !result.OK {
 		return failure(lease.StaleToken)
 	}
 	return lease.Result{Outcome: lease.Written}

@@ -1,6 +1,8 @@
 package machine
 
 import (
+	"github.com/leasekeeper/lkactor/lockactor"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/internal/wire"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -20,10 +22,11 @@ func (m *Machine) resize(req *pb.ResizeRequest) *pb.Response {
 	}
 	l := m.ensureLock(req.Lock)
 	previous := l.Size
-	resized := m.resizeLock(l, req.Size)
+	m.commandLock(l, &lockactor.Resize{Now: m.now, Slots: req.Size, User: m.live.user})
+	resized := lease.ResizeEvent(m.now, l.name, l.Limit, l.Size, m.live.user)
 	// The victims go before any set has its turn, because a set's search for a deadlock of its own
 	// assumes that no session is stuck.
-	victims := m.abortVictims(trigger{resize: resized})
+	victims := m.abortVictims(trigger{resize: &resized})
 	m.giveTurns()
 
 	return &pb.Response{Result: &pb.Response_Resize{Resize: &pb.ResizeResponse{

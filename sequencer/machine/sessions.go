@@ -134,12 +134,12 @@ func (m *Machine) acquire(req *pb.AcquireRequest) *pb.Response {
 		m.advanceSet(c)
 	case verdict == clientactor.Accepted:
 		l := m.ensureLock(cmd.Claims[0].Lock)
-		response := m.acquireLock(l, lockactor.Acquire{Client: c.info, Options: cmd.Claims[0].Options, Number: cmd.Number})
-		if c.Session.Last.Status == clientactor.Granted {
-			// The event has the lease, so the most common response needs no further message.
-			return granted(req, m.viewAt(m.now).Lease(&response.Events[0].Entry))
+		result := m.acquireLock(l, lockactor.Acquire{Client: c.info, Options: cmd.Claims[0].Options, Number: cmd.Number})
+		if result.Lease.Granted() {
+			// This is the most common response, and it needs no further message.
+			return granted(req, m.viewAt(m.now).Lease(&result.Lease))
 		}
-		if !response.OK {
+		if !result.OK {
 			m.refuse(c, l)
 		}
 		m.breakCycles(c)
@@ -200,18 +200,17 @@ func (m *Machine) renew(req *pb.RenewRequest) *pb.Response {
 		return err.Response()
 	}
 	deadline := m.now.Add(lease.Duration(req.Ttl.AsDuration()))
-	response := m.renewLease(req.Lock, lockactor.Renew{
+	result := m.renewLease(req.Lock, lockactor.Renew{
 		Client:     c.info,
 		Token:      lease.Token(req.Token),
 		Deadline:   deadline,
 		ExtendOnly: true,
 	})
-	if !response.OK {
+	if !result.OK {
 		return pb.Errorf(pb.Reason_REASON_LEASE_NOT_FOUND,
 			"lease not found: the session does not hold lock %q with token %d", req.Lock, req.Token).Response()
 	}
-	renewed := m.leaseOf(c, req.Lock)
-	resp := &pb.RenewResponse{Lease: m.viewAt(m.now).Lease(renewed)}
+	resp := &pb.RenewResponse{Lease: m.viewAt(m.now).Lease(&result.Lease)}
 	return &pb.Response{Result: &pb.Response_Renew{Renew: resp}}
 }
 
@@ -224,13 +223,13 @@ func (m *Machine) release(req *pb.ReleaseRequest) *pb.Response {
 	if req.Expired {
 		cause = lease.CauseExpired
 	}
-	response := m.releaseLock(req.Lock, lockactor.Release{
+	result := m.releaseLock(req.Lock, lockactor.Release{
 		Client:      c.info,
 		Token:       lease.Token(req.Token),
 		Cause:       cause,
 		SkipMinHold: req.SkipMinHold,
 	})
-	resp := &pb.ReleaseResponse{Released: response.OK}
+	resp := &pb.ReleaseResponse{Released: result.OK}
 	return &pb.Response{Result: &pb.Response_Release{Release: resp}}
 }
 

@@ -220,8 +220,8 @@ func (m *Machine) releaseAbandoned() (joined bool) {
 		case c.Session == nil: // it has ended, and its leases with it
 		case c.Waiting != "":
 			// The withdrawal puts the set on the agenda again, for its leases.
-			response := m.releaseLock(c.Waiting, lockactor.Release{Client: c.info, Cause: agenda.abandoned[i].cause})
-			joined = response.Joined || joined
+			result := m.releaseLock(c.Waiting, lockactor.Release{Client: c.info, Cause: agenda.abandoned[i].cause})
+			joined = result.Joined || joined
 		default:
 			joined = m.releaseGranted(c) || joined
 		}
