@@ -22,12 +22,12 @@ type Clock struct {
 	applied uint64
 	now     lease.Instant
 	epoch   *time.Time
-	witness Witness // only its outages, which are never modified
+	tracker outageTracker // only its outages, which are never modified
 }
 
 // Clock returns the clock as of the latest command of m.
 func (f *Feed) Clock(m *machine.Machine) Clock {
-	return Clock{m.Stats().Applied, m.Now(), m.Epoch(), Witness{outages: f.witness.outages}}
+	return Clock{m.Stats().Applied, m.Now(), m.Epoch(), outageTracker{outages: f.tracker.outages}}
 }
 
 // wall returns nil for lease.Never, and until a leader has logged the wall-clock time (E2).
@@ -35,7 +35,7 @@ func (c Clock) wall(at lease.Instant) *timestamppb.Timestamp {
 	if c.epoch == nil || at == lease.Never {
 		return nil
 	}
-	sinceEpoch := time.Duration(c.now) - c.witness.length(span{at, c.now})
+	sinceEpoch := time.Duration(c.now) - c.tracker.length(span{at, c.now})
 	return timestamppb.New(c.epoch.Add(sinceEpoch).Truncate(precision))
 }
 

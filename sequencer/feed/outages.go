@@ -17,7 +17,7 @@ const (
 	// maxTickDelay is how late a tick may be before the leader counts as stalled.
 	maxTickDelay = lease.Duration(time.Second)
 
-	// maxOutages is the number of recent outages that a Witness remembers.
+	// maxOutages is the number of recent outages that an outageTracker remembers.
 	maxOutages = 32
 	// maxSilences is the number of long silences that it remembers for each session.
 	maxSilences = 4
@@ -50,10 +50,10 @@ type Silence struct {
 	Downtime time.Duration
 }
 
-// A Witness follows the commands of a live machine, to tell whether a lease expired because of its
-// job or because of the service. The console and the history both use it, so that they agree.
-// The zero value is ready to use. It is not safe for concurrent use.
-type Witness struct {
+// An outageTracker follows the commands of a live machine, to tell whether a lease expired because
+// of its job or because of the service. The console and the history both use it, so that they
+// agree. The zero value is ready to use. It is not safe for concurrent use.
+type outageTracker struct {
 	outages  []Outage          // oldest first
 	silences map[string][]span // by session ID, oldest first
 }
@@ -62,10 +62,10 @@ type span struct{ from, to lease.Instant }
 
 // Before must be called before m advances to the time of cmd. It returns the outage that cmd ends,
 // or nil.
-func (w *Witness) Before(cmd *pb.Command, m *machine.Machine) *Outage {
+func (t *outageTracker) Before(cmd *pb.Command, m *machine.Machine) *Outage {
 	outage := findOutage(cmd, m)
 	if outage != nil {
-		w.outages = appendLatest(w.outages, *outage, maxOutages)
+		t.outages = appendLatest(t.outages, *outage, maxOutages)
 	}
 
 	// An acquire also extends its session (N5).
@@ -77,11 +77,11 @@ func (w *Witness) Before(cmd *pb.Command, m *machine.Machine) *Outage {
 	session, _ := m.Session(id)
 	silence := span{session.Deadline.Add(-session.TTL), lease.Instant(cmd.Time)}
 	// Clients send a keepalive every third of the TTL.
-	if session.Leases > 0 && w.length(silence) > time.Duration(session.TTL)/2 {
-		if w.silences == nil {
-			w.silences = make(map[string][]span)
+	if session.Leases > 0 && t.length(silence) > time.Duration(session.TTL)/2 {
+		if t.silences == nil {
+			t.silences = make(map[string][]span)
 		}
-		w.silences[id] = appendLatest(w.silences[id], silence, maxSilences)
+		t.silences[id] = appendLatest(t.silences[id], silence, maxSilences)
 	}
 	return outage
 }
@@ -118,50 +118,50 @@ func appendLatest[T any](list []T, item T, limit int) []T {
 }
 
 // Observe must be called for each event.
-func (w *Witness) Observe(e *lease.Event) {
+func (t *outageTracker) Observe(e *lease.Event) {
 	if e.Type == lease.EventClientEnded {
-		delete(w.silences, e.Client.ID)
+		delete(t.silences, e.Client.ID)
 	}
 }
 
 // elapsed converts an instant to a clock that keeps running during outages. Only the differences
 // between its results are meaningful.
-func (w *Witness) elapsed(at lease.Instant) time.Duration {
-	t := time.Duration(at)
-	for _, o := range w.outages {
+func (t *outageTracker) elapsed(at lease.Instant) time.Duration {
+	elapsed := time.Duration(at)
+	for _, o := range t.outages {
 		if o.End <= at {
-			t += o.frozen
+			elapsed += o.frozen
 		}
 	}
-	return t
+	return elapsed
 }
 
-func (w *Witness) length(s span) time.Duration { return w.elapsed(s.to) - w.elapsed(s.from) }
+func (t *outageTracker) length(s span) time.Duration { return t.elapsed(s.to) - t.elapsed(s.from) }
 
 // Explain returns the silence that preceded e, which must be the expiry of a session's lease.
-func (w *Witness) Explain(e *lease.Event) Silence {
+func (t *outageTracker) Explain(e *lease.Event) Silence {
 	silence := span{e.Detail.LastKeepAlive, e.At}
 	gaveUp := e.At < min(e.Deadline, silence.from.Add(e.Detail.SessionTTL))
 	if gaveUp {
 		// A client that has given up a lease still keeps its session alive until the job stops.
-		for _, earlier := range w.silences[e.Client.ID] {
-			if earlier.to > e.Since && w.length(earlier) > w.length(silence) {
+		for _, earlier := range t.silences[e.Client.ID] {
+			if earlier.to > e.Since && t.length(earlier) > t.length(silence) {
 				silence = earlier
 			}
 		}
 	}
-	result := Silence{LastKeepAlive: silence.from, Length: w.length(silence), GaveUp: gaveUp}
+	result := Silence{LastKeepAlive: silence.from, Length: t.length(silence), GaveUp: gaveUp}
 
-	// The service is to blame if it was down for most of the time in which a keepalive was due and
+	// The service is the cause if it was down for most of the time in which a keepalive was due and
 	// could still have saved the lease.
 	ttl := time.Duration(e.Detail.SessionTTL)
-	start := w.elapsed(silence.from)
-	end := w.elapsed(silence.to)
+	start := t.elapsed(silence.from)
+	end := t.elapsed(silence.to)
 	due := start + ttl/3
 	tooLate := min(start+ttl, end)
 	var downtime, downWhileDue time.Duration
-	for _, o := range w.outages {
-		to := w.elapsed(o.End)
+	for _, o := range t.outages {
+		to := t.elapsed(o.End)
 		from := to - o.Length
 		isUnrelated := o.End <= e.Since || to <= min(start, end-ttl) || from > end
 		if isUnrelated {

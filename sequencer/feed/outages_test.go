@@ -62,7 +62,7 @@ func (n *night) giveUp(at float64) {
 	n.request(at, &pb.Request{Op: &pb.Request_CloseSession{CloseSession: req}})
 }
 
-func TestA6_ExpiryIsBlamedOnTheRightParty(t *testing.T) {
+func TestA6_ExpiryIsAttributedToTheRightParty(t *testing.T) {
 	for _, test := range []struct {
 		name              string
 		play              func(*night)
@@ -123,7 +123,7 @@ func TestA6_ExpiryIsBlamedOnTheRightParty(t *testing.T) {
 			var got Silence
 			n.onEvent = func(e *lease.Event) {
 				if e.IsExpiry() {
-					got = n.feed.witness.Explain(e)
+					got = n.feed.tracker.Explain(e)
 				}
 			}
 			test.play(n)
@@ -134,7 +134,7 @@ func TestA6_ExpiryIsBlamedOnTheRightParty(t *testing.T) {
 			if got := expiry.Outage.AsDuration(); got != seconds(test.downtime) {
 				t.Errorf("ListProblems blames an outage of %v, want %v s", got, test.downtime)
 			}
-			if len(n.feed.witness.silences) > 0 {
+			if len(n.feed.tracker.silences) > 0 {
 				t.Error("the silences of the ended session are retained")
 			}
 		})
@@ -156,13 +156,13 @@ func TestA6_TimelineCountsTheTimeOfARestart(t *testing.T) {
 		"job held for 1s until 10m2s ago", "next held for 10m2s until 0s ago")
 }
 
-func TestA6_WitnessIsBounded(t *testing.T) {
+func TestA6_OutageTrackerIsBounded(t *testing.T) {
 	n := newNight(t)
 	for i := range 2 * maxOutages {
 		n.newLeader(float64(i), 10)
 		n.keepAlive(float64(i) + 0.5)
 	}
-	w := &n.feed.witness
+	w := &n.feed.tracker
 	if len(w.outages) != maxOutages || len(w.silences["job"]) != maxSilences {
 		t.Errorf("%d outages and %d silences are retained", len(w.outages), len(w.silences["job"]))
 	}

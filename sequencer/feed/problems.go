@@ -43,7 +43,7 @@ func (p *problem) event(user *access.User) *pb.Event {
 }
 
 // record retains e if it is a problem.
-func (p *problems) record(e *loggedEvent, revision uint64, witness *Witness) {
+func (p *problems) record(e *loggedEvent, revision uint64, tracker *outageTracker) {
 	var buffer *recent[problem]
 	var outage time.Duration
 	bytes := len(e.Lock) + len(e.Once)
@@ -56,7 +56,7 @@ func (p *problems) record(e *loggedEvent, revision uint64, witness *Witness) {
 		}
 	case e.IsExpiry():
 		buffer = &p.expiries
-		outage = witness.Explain(&e.Event).Downtime
+		outage = tracker.Explain(&e.Event).Downtime
 		bytes += wire.SessionSize(e.Client)
 	case e.Type == lease.EventWriteRejected:
 		buffer = &p.rejectedWrites

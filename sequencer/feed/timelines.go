@@ -140,8 +140,8 @@ func (f *Feed) Timeline(lock string, now lease.Instant) []*pb.Interval {
 	var out []*pb.Interval
 	for i := range t.len {
 		past := t.at(i).item
-		duration := f.witness.length(span{past.start, past.end})
-		endedAgo := f.witness.length(span{past.end, now})
+		duration := f.tracker.length(span{past.start, past.end})
+		endedAgo := f.tracker.length(span{past.end, now})
 		out = append(out, &pb.Interval{
 			Session:   wire.Session(past.client),
 			Token:     int64(past.token),
