@@ -72,7 +72,7 @@ type GetLease struct {
 type ListLeases struct {
 	Limit int
 	// SkipRevoked omits the revoked leases, which then cost nothing. That matters if a session is a
-	// deadlock victim repeatedly (S).
+	// deadlock victim repeatedly.
 	SkipRevoked bool
 }
 
@@ -83,7 +83,8 @@ type Response struct {
 	Summary Summary
 }
 
-// A Summary describes a client in a fixed size, however many leases it has (S).
+// A Summary describes a client in a fixed size, however many leases it has, so that a command
+// costs the same for all clients.
 type Summary struct {
 	Leases  int
 	Waiting string        // the lock that the client is queued for, or ""

@@ -1,5 +1,6 @@
-// Package deadlock maintains the wait-for graph and chooses deadlock victims (rules D1 to D6, N8,
-// N11, N15 and N16). The package is plumbing, with no compatibility promise.
+// Package deadlock maintains the wait-for graph, and chooses the youngest client of each deadlock
+// as its victim. The package is plumbing, with no compatibility promise. Rule numbers such as D3
+// refer to docs/reference/rules.md.
 //
 // [Graph] is a deterministic state machine that is built incrementally from the locks' events.
 // [Actor] owns a Graph and runs it as a Proto.Actor actor.

@@ -13,8 +13,9 @@ import (
 // A Graph is a wait-for graph. The zero value is empty and ready to use. A Graph is not safe for
 // concurrent use.
 //
-// A queue of n waiters has about n²/2 edges (D1), so edges are implicit. Each waiter points to its
-// lock and to the waiter directly ahead of it, and each lock points to its holders.
+// A waiter waits for the holders of its lock and for every waiter ahead of it (D1). A queue of n
+// waiters thus has about n²/2 edges, so edges are implicit. Each waiter points to its lock and to
+// the waiter directly ahead of it, and each lock points to its holders.
 type Graph struct {
 	clients []*clientNode // by lease.ClientInfo.Index
 	locks   []*lockNode   // by Update.Lock
@@ -274,7 +275,8 @@ func (g *Graph) removeHolder(l *lockNode, c *clientNode) {
 	g.summary.Holders--
 }
 
-// enqueue adds c to the queue of l by its number, or in the place of its predecessor (N13).
+// enqueue adds c to the queue of l by its number or, if it replaces a request with a lower version,
+// in the place of that one (N13).
 func (g *Graph) enqueue(c *clientNode, l *lockNode, e *lease.Event) error {
 	end := l.queue.NextNumber()
 	number := cmp.Or(e.Number, end)

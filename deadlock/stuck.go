@@ -7,8 +7,25 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// A stuckSet is the largest set of a subgraph's waiters in which each one waits for a lock that has
-// at least its need of holders in the set (N11). Its members wait forever unless one is aborted.
+// A stuckSet holds the waiters of a subgraph that will wait forever unless one of them is aborted.
+//
+// With exclusive locks alone, those are the ones that lead to a cycle. But the waiter of a
+// semaphore needs only some holders to leave, so a cycle through one can be harmless. Here P has
+// two slots:
+//
+//	c ─▶ P ─┬─▶ a ─▶ T ─▶ c       session ─▶ lock: waits for
+//	        └─▶ b                 lock ─▶ session: is held by
+//
+// b is running, so c will get its slot, finish, and leave T to a. Aborting on every cycle would be
+// simpler, but a full pool has such cycles all the time, and its jobs would be restarted for
+// nothing. Aborting only when every holder waits would miss the waiter that needs several of them
+// to leave, because its limit is lower than theirs.
+//
+// So each waiter has a need: the number of holders that keep it waiting. That is 2 for c, and 1 for
+// a. The set starts with all waiters, here a and c. A waiter is removed if its lock has fewer
+// holders in the set than its need. P has one, so c goes. That leaves T with none, so a goes too.
+// If b waited for T as well, P would have two holders in the set, and all three would remain. What
+// remains is the largest set in which every need is met (N11).
 //
 // No session is stuck between operations. A new request or a new size changes the needs in only one
 // queue, so each session that it makes stuck has a path to that lock within the set. A member is
@@ -98,7 +115,7 @@ func (s *stuckSet) remove(pending []int) (removed []int) {
 //  2. Put the rounds back, last first, and extend the paths from l after each. The youngest member
 //     of a round is a victim if l has a path to it by then.
 //
-// Each pass examines a holder at most once (S).
+// Each pass examines a holder at most once, so the cost is linear.
 func (s *stuckSet) victims(l *lockNode) []*lease.ClientInfo {
 	var members []int
 	for w := range s.waiters {

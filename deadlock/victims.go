@@ -36,9 +36,9 @@ type clientMarks struct {
 // victims returns the clients to abort under the rule AnyCycle, youngest first. The current search
 // must have found a cycle through r.
 //
-// Rules D3 to D6 abort the youngest client on any cycle and then search again, which is quadratic
-// if there are many victims. One search is enough, because a client is aborted if and only if it is
-// the youngest member of some cycle: aborting younger clients leaves that cycle intact.
+// The rules abort the youngest client on any cycle and then search again, which is quadratic if
+// there are many victims (D3 to D6). One search is enough, because a client is aborted if and only
+// if it is the youngest member of some cycle: aborting younger clients leaves that cycle intact.
 //
 // Let the cost of a path be the highest age on it. A client is then a victim if its age exceeds
 // the costs of both the cheapest path from r to it and the cheapest path from it back to r. In
@@ -54,7 +54,7 @@ type clientMarks struct {
 //
 // Every cycle passes through r, so the rest of the graph is acyclic. Pass 1, which is searchFrom,
 // computes the costs back to r depth first. Pass 2 computes the costs from r in topological order.
-// Each pass examines a reachable holder or waiter at most twice (S).
+// Each pass examines a reachable holder or waiter at most twice, so the cost is linear.
 func (g *Graph) victims(r *clientNode) []*lease.ClientInfo {
 	var victims []*lease.ClientInfo
 	// consider makes c a victim if c is the youngest client on a cycle. others is the highest age

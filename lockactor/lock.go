@@ -17,7 +17,7 @@ import (
 // for concurrent use.
 type Lock struct {
 	name    string      // empty unless a lock is loaded
-	counter lease.Token // the last token issued (Q2)
+	counter lease.Token // the last token issued
 
 	holders   queue.Queue[*node]                     // in token order
 	queue     queue.Queue[*node]                     // in the order of arrival
@@ -194,7 +194,7 @@ func (l *Lock) newRequest(c *Acquire) lease.Entry {
 	return request
 }
 
-// CheckOptions returns an error if the options contradict the rules (N5, N13, N14).
+// CheckOptions returns an error if the options are negative or cannot be combined.
 func CheckOptions(o *lease.Options) error {
 	needsExclusive := o.MinHold != 0 || o.Latest != 0 || o.Once != ""
 	switch {

@@ -156,8 +156,8 @@ type Result struct {
 	Joined bool
 	// Withdrawn is set if a Release has removed a queued request, and not a lease.
 	Withdrawn bool
-	// Lease is the lease that an Acquire has been granted at once, or that a Renew has found. Otherwise
-	// it is zero.
+	// Lease is the lease that an Acquire has been granted at once, or that a Renew has found.
+	// Otherwise it is zero.
 	Lease lease.Entry
 }
 
@@ -167,9 +167,10 @@ func (r *Response) emit(t lease.EventType, cause lease.Cause, at lease.Instant, 
 	return &r.Events[len(r.Events)-1]
 }
 
-// A Summary describes a lock in a fixed size, however many holders and waiters it has (S).
+// A Summary describes a lock in a fixed size, however many holders and waiters it has, so that a
+// command costs the same for all locks.
 type Summary struct {
-	LastToken  lease.Token   // the token counter (Q2)
+	LastToken  lease.Token   // the last token issued
 	Accepted   lease.Token   // the highest token that the store has accepted (F1)
 	Deadline   lease.Instant // when the lock next needs an Expire, or lease.Never
 	Holders    int

@@ -13,7 +13,7 @@ import (
 // or its value is done (N14).
 
 // A skipIndex finds the queued requests that a version or a value affects, without walking the
-// queue (S). The zero value is empty.
+// queue. The zero value is empty.
 //
 // All queued versions are equal, because a lower one is turned away and a higher one replaces the
 // others. Their nodes form a chain in queue order.

@@ -9,18 +9,18 @@ import (
 // packages share it, so that one check covers the service and every store.
 var ErrOutcomeUnknown = errors.New("outcome unknown")
 
-// A Code is the reason why a plain operation failed (O). It implements error, so callers can match
+// A Code is the reason why a plain operation failed. It implements error, so callers can match
 // it with errors.Is. Zero means no failure.
 type Code uint8
 
-// The codes, with the rules that produce them.
+// The codes.
 const (
-	InvalidArguments Code = iota + 1 // O1, O3, O5, O6, O9, R3
-	UnknownOperation                 // O2
-	InvalidTTL                       // O7
-	ClientBusy                       // C1
-	NotHolder                        // L3, L5
-	StaleToken                       // F1
+	InvalidArguments Code = iota + 1 // the operation is malformed, or a number is out of range
+	UnknownOperation                 // its name is not that of an operation
+	InvalidTTL                       // the TTL is not from 1 to MaxTTLSeconds
+	ClientBusy                       // the client is waiting, or already holds the lock
+	NotHolder                        // the client has nothing to renew or release
+	StaleToken                       // the store has accepted a higher token
 )
 
 const failurePrefix = "error: "

@@ -13,7 +13,7 @@ type Wait struct {
 	StuckHolders uint32
 }
 
-// A Deadlock explains one round of rule D3, just before its victim is aborted.
+// A Deadlock explains why one victim was chosen, just before it is aborted (D3, D4).
 type Deadlock struct {
 	Requester *ClientInfo // the client whose acquire closed the cycles
 	Lock      string      // the lock that it asked for

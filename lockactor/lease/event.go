@@ -30,16 +30,16 @@ type Cause uint8
 
 // The causes.
 const (
-	CauseExpired        Cause = iota + 1 // T2, N4
-	CauseReleased                        // L4, L5, N7
-	CauseCanceled                        // N5, N6
-	CauseRevoked                         // N9
-	CauseDeadlockVictim                  // D5, N8
-	CauseSessionExpired                  // N3
-	CauseSessionClosed                   // N3
-	CauseReplaced                        // N13
-	CauseDone                            // N14
-	CauseMoved                           // N15
+	CauseExpired        Cause = iota + 1 // it reached its own deadline
+	CauseReleased                        // its client released it
+	CauseCanceled                        // its client canceled the acquire, or sent a newer one
+	CauseRevoked                         // an admin revoked it
+	CauseDeadlockVictim                  // its client was aborted to break a deadlock
+	CauseSessionExpired                  // its session was not kept alive
+	CauseSessionClosed                   // its client closed the session
+	CauseReplaced                        // a higher version was queued or recorded (N13)
+	CauseDone                            // the work has already succeeded for its value (N14)
+	CauseMoved                           // its set goes on waiting in another queue (N15)
 )
 
 var causeNames = [...]string{

@@ -9,7 +9,7 @@ const MaxRepeatCount = 100_000
 // A Kind identifies a plain operation.
 type Kind uint8
 
-// The operations of rule O.
+// The operations of a plain log.
 const (
 	Invalid Kind = iota // a log entry that failed validation
 	Acquire
@@ -39,17 +39,17 @@ func (k Kind) String() string { return kindNames[k] }
 
 // An Operation is a decoded entry of a plain log. Fields that its Kind does not use are zero.
 //
-// Package oplog validates operations as it decodes them (O1 to O7), and the state machine does not
+// Package oplog validates operations as it decodes them, and the state machine does not
 // check them again. An operation that is built by hand must be [Operation.WellFormed].
 type Operation struct {
 	Kind Kind
 	Mode Mode // Acquire
 
 	Code    Code   // Invalid: the error that the operation returns
-	Untimed bool   // Invalid: it failed a check before O4, so it does not move the clock
+	Untimed bool   // Invalid: it has no valid name or timestamp, so it does not move the clock
 	Reason  string // Invalid: an explanation for people, which may quote the log
 
-	At    Instant  // the logged timestamp, before O11 applies
+	At    Instant  // the logged timestamp, which may be earlier than the clock
 	TTL   Duration // Acquire, Renew
 	Token Token    // Write
 
@@ -62,8 +62,8 @@ type Operation struct {
 	Repeat *Repetition // Repeat
 }
 
-// A Repetition holds the arguments of a repeat, which runs Template Count times, Step seconds apart
-// (R).
+// A Repetition holds the arguments of a repeat, which runs Template Count times, Step seconds
+// apart.
 type Repetition struct {
 	Count int64
 	Step  Duration

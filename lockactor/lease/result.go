@@ -3,7 +3,7 @@ package lease
 // An Outcome is the shape of a [Result].
 type Outcome uint8
 
-// The outcomes, one for each shape in rule O.
+// The outcomes, with their form in JSON.
 const (
 	Failed     Outcome = iota // "error: <code>"
 	Granted                   // ["granted", token, expires_at]

@@ -12,7 +12,7 @@ import (
 
 const (
 	// A live engine truncates a deadlock's cycle once it reaches maxCycleEdges edges or exceeds
-	// maxCycleBytes (A3).
+	// maxCycleBytes, because it retains the cycle and sends it to the victim.
 	maxCycleEdges = 16
 	maxCycleBytes = 8 << 10
 	// maxExplained is the number of victims per acquire that get their own explanation. Each
@@ -22,7 +22,7 @@ const (
 	maxLiveExplained = 4
 	// manyHolders is the number of holders above which a lock stays in the graph when its queue
 	// empties. Otherwise all the holders would have to be sent to the graph again whenever the lock
-	// gets its next waiter (S).
+	// gets its next waiter, and a request would cost as much as the lock has holders.
 	manyHolders = 8
 )
 
@@ -135,7 +135,7 @@ func (m *Machine) explain(requester, victim *lease.ClientInfo) *lease.Deadlock {
 	return d
 }
 
-// emitDeadlock emits the deadlock event for victim, with or without its cycle (A3).
+// emitDeadlock emits the deadlock event for victim, with or without its cycle; see maxExplained.
 func (m *Machine) emitDeadlock(t trigger, victim *clientRecord, withCycle bool) {
 	from := cmp.Or(t.requester, victim) // the cycles through this client explain the victim
 	d := &lease.Deadlock{Requester: from.info, Lock: from.Waiting, Victim: victim.info, Unexplained: true}

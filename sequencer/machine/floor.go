@@ -11,6 +11,10 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
+// This file manages the token floor: the counter at which a lock without a record starts. A store
+// remembers the highest token that it has seen, so tokens must not start again from 1 when the
+// service forgets an idle lock, starts afresh or is restored from a backup (E4).
+
 // AutoTokenFloor is the setting that derives the token floor of new state from the clock (E4). It
 // is never logged itself; see [ClockTokenFloor].
 const AutoTokenFloor lease.Token = math.MinInt64

@@ -70,7 +70,7 @@ func (m *Machine) nextNumber() uint64 {
 	return m.live.lastNumber
 }
 
-// Apply advances the clock of a live machine to the command's time and executes the command (E, N).
+// Apply advances the clock of a live machine to the command's time and executes the command.
 // It returns the response to a request, and nil for other commands and for a query, which package
 // query answers. An invalid command returns an error response and has no other effect. Apply never
 // waits, so it ignores poll timeouts.

@@ -16,8 +16,8 @@ import (
 // commands, never both (E1). It is not safe for concurrent use.
 type Machine struct {
 	now     lease.Instant
-	lastAge lease.Age   // C2
-	floor   lease.Token // E4
+	lastAge lease.Age   // of the client that registered last
+	floor   lease.Token // the token counter of every lock that has no record (E4)
 	live    *liveState  // nil in a plain machine
 
 	locks   table[lockRecord]   // by name
@@ -130,7 +130,7 @@ type Stats struct {
 	Applied         uint64      // commands applied since the log began
 	Revision        uint64      // of the newest event (A4)
 	SessionsOpened  uint64      // since the log began
-	TokenFloor      lease.Token // E4
+	TokenFloor      lease.Token // the token counter of every lock that has no record (E4)
 	ConfiguredFloor lease.Token // the highest floor from a setting or a restore (E4)
 	PausedPools     int         // locks whose stored size is 0 (N16)
 	ClusterVersion  uint32      // the version of the rules in force
@@ -192,8 +192,8 @@ func (m *Machine) addClient(key string, info *lease.ClientInfo) *clientRecord {
 	return c
 }
 
-// lockChanged forwards the events of one command to the graph, the clients and the observer. It must
-// send no command to a lock, because that would overwrite the events.
+// lockChanged forwards the events of one command to the graph, the clients and the observer. It
+// must send no command to a lock, because that would overwrite the events.
 func (m *Machine) lockChanged(l *lockRecord, events []lease.Event) {
 	m.updateGraph(l, events)
 	for i := range events {

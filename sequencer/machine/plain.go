@@ -12,12 +12,12 @@ import (
 // on the caller's goroutine.
 func NewPlain() *Machine { return newMachine(lease.MinInstant, maxIdlePlainActors) }
 
-// Do runs one operation on a plain machine and stores its result (O). It does not validate op; see
+// Do runs one operation on a plain machine and stores its result. It does not validate op; see
 // [lease.Operation].
 func (m *Machine) Do(op *lease.Operation, result *lease.Result) {
 	now := m.now
 	if !op.Untimed {
-		now = max(now, op.At) // O4, O11
+		now = max(now, op.At) // an earlier timestamp never sets the clock back (O11)
 	}
 	if m.observer.Begin != nil {
 		m.observer.Begin(now, op)
@@ -55,7 +55,7 @@ func (m *Machine) do(op *lease.Operation) lease.Result {
 func (m *Machine) doAcquire(op *lease.Operation) lease.Result {
 	c := m.clients.get(op.Client)
 	if c == nil {
-		m.lastAge++ // C2
+		m.lastAge++ // the first acquire registers a client (C2)
 		name := strings.Clone(op.Client)
 		c = m.addClient(name, &lease.ClientInfo{Name: name, Age: m.lastAge})
 	}
@@ -81,7 +81,7 @@ func (m *Machine) doAcquire(op *lease.Operation) lease.Result {
 	return lease.Result{Outcome: lease.Deadlocked, Victims: victims}
 }
 
-// doRenew implements L2 and L3.
+// doRenew sets the expiry of a lease, which may also shorten it. Only its holder can (L2, L3).
 func (m *Machine) doRenew(op *lease.Operation) lease.Result {
 	c := m.clients.get(op.Client)
 	if c == nil {
@@ -94,7 +94,7 @@ func (m *Machine) doRenew(op *lease.Operation) lease.Result {
 	return lease.Result{Outcome: lease.Renewed, Token: result.Lease.Token, ExpiresAt: result.Lease.Deadline}
 }
 
-// doRelease implements L4 and L5.
+// doRelease ends the client's lease, or withdraws its queued request (L4, L5).
 func (m *Machine) doRelease(op *lease.Operation) lease.Result {
 	c := m.clients.get(op.Client)
 	if c == nil {
@@ -110,7 +110,7 @@ func (m *Machine) doRelease(op *lease.Operation) lease.Result {
 	return lease.Result{Outcome: lease.Released}
 }
 
-// doWrite implements F1.
+// doWrite stores a value unless its token is stale. The token need not belong to a lease (F1).
 func (m *Machine) doWrite(op *lease.Operation) lease.Result {
 	l := m.ensureLock(op.Lock)
 	result := m.commandLock(l, &lockactor.Write{Key: op.Key, Value: op.Value, Token: op.Token})
@@ -130,7 +130,7 @@ func (m *Machine) status(client string) lease.Result {
 	result := lease.Result{Outcome: lease.Reported}
 	c := m.clients.get(client)
 	if c == nil {
-		return result // C3
+		return result // asking for a status registers no client (C3)
 	}
 	result.Age = c.info.Age
 	result.Leases = m.leases(c)
@@ -140,7 +140,7 @@ func (m *Machine) status(client string) lease.Result {
 	return result
 }
 
-// repeat runs a template and tallies the results (R).
+// repeat runs a template and tallies the results (R2).
 func (m *Machine) repeat(r *lease.Repetition) lease.Result {
 	if !r.Fits(m.now) {
 		return failure(lease.InvalidArguments)

@@ -12,7 +12,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
-// This file implements the requests of section N. They have already passed request.Validate.
+// This file implements the requests about sessions and their leases. They have already passed
+// request.Validate. The network may duplicate or delay any of them, so a late copy must do no harm.
 
 func (m *Machine) openSession(req *pb.OpenSessionRequest, id string) *pb.Response {
 	if id == "" || m.clients.get(id) != nil {

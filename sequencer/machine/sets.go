@@ -30,11 +30,17 @@ import (
 // Even so, its locks might never be free at the same instant. After maxMoves it therefore keeps: it
 // takes its locks in order, and holds them while it waits for the next.
 //
+// A turn is not taken when the lock reports it, but put on an agenda. The end of each command works
+// through the agenda, oldest set first. One release can free several locks, and otherwise the names
+// of those locks would decide which of two sets gets a lock that both need. A turn can grant or
+// move, which advances a queue and may add further turns.
+//
 // Waiting in all queues at once would need no moves. But a job that waits for one slow lock would
-// then block its other locks, and the jobs behind it would block theirs.
+// then block its other locks, and the jobs behind it would block theirs. Always taking the locks in
+// order has the same flaw, which is why it is only the last resort.
 
 // maxMoves is the number of moves after which a set keeps its locks. It bounds both the wait of a
-// set and how often it is examined (S). It is part of the rules, and so is not a setting.
+// set and how often it is examined. It is part of the rules, and so is not a setting.
 const maxMoves = 16
 
 // setAgenda is what remains to be done for sets in the current command. It is empty between

@@ -17,7 +17,7 @@ import (
 // timestamp, four arguments, and one more to detect that there are too many.
 const maxElements = 7
 
-// signatures lists the arguments of each operation (O), and how many of them are required.
+// signatures lists the arguments of each operation, and how many of them are required.
 // setArgument defines their types.
 var signatures = [...]struct {
 	args     []string
@@ -124,7 +124,7 @@ func setArgument(op *lease.Operation, name, text string) (problem string) {
 	case "mode":
 		return setMode(&op.Mode, text)
 	case "ttl":
-		return setInteger(&op.TTL, text, math.MinInt64, math.MaxInt64) // O7 checks the range later
+		return setInteger(&op.TTL, text, math.MinInt64, math.MaxInt64) // the range is checked later, and has its own error (O7)
 	case "token":
 		return setInteger(&op.Token, text, 1, lease.MaxMagnitude)
 	case "count":
@@ -195,7 +195,8 @@ func setTemplate(dst *lease.Operation, text string) (problem string) {
 		return "is itself a repeat"
 	}
 
-	// R3 applies to all string arguments, even those that the operation does not accept.
+	// A malformed placeholder makes the repeat invalid even in an argument that the operation does not
+	// accept (R3).
 	isName := true
 	split(text, func(element string) {
 		s, _ := unquote(element)

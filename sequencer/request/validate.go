@@ -16,10 +16,10 @@ import (
 
 // These bounds are part of the rules, so changing one needs a new cluster version.
 const (
-	DefaultSessionTTL = 15 * time.Second       // N1
-	MinSessionTTL     = 100 * time.Millisecond // N1
-	minLeaseTTL       = time.Millisecond       // N4
-	MaxTTL            = 24 * time.Hour         // of a session, a lease or a minimum hold
+	DefaultSessionTTL = 15 * time.Second
+	MinSessionTTL     = 100 * time.Millisecond
+	minLeaseTTL       = time.Millisecond
+	MaxTTL            = 24 * time.Hour // of a session, a lease or a minimum hold
 
 	MaxClaims          = 10_000 // the locks of one acquire (N15)
 	MaxNameBytes       = 1 << 10

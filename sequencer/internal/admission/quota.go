@@ -83,7 +83,7 @@ func (q *Queue) reserveUsage(r *reservation, user *account, delta machine.Usage)
 func (q *Queue) reserveAcquire(r *reservation, user *account, req *pb.AcquireRequest) *pb.Error {
 	session, ok := q.machine.Session(req.SessionId)
 	if !ok || session.User != user.name {
-		return nil // the request will fail (N1)
+		return nil // the machine will reject it, because the user has no such session
 	}
 	reserved := r.acquires[req.SessionId]
 	if req.Seq <= max(session.LastSeq, reserved.lastSeq) {

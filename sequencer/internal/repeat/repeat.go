@@ -1,4 +1,5 @@
-// Package repeat expands the template of a repeat operation (R).
+// Package repeat expands the template of a repeat, the operation of a plain log that runs another
+// many times with placeholders such as {i} in its strings.
 package repeat
 
 import (

@@ -40,7 +40,7 @@ func (v View) Lease(l *lease.Entry) *pb.Lease {
 	return &pb.Lease{
 		Lock:      l.Lock,
 		Token:     int64(l.Token),
-		Remaining: v.Until(min(l.Deadline, sessionDeadline)), // N4
+		Remaining: v.Until(min(l.Deadline, sessionDeadline)), // a lease never outlives its session
 		Revoked:   l.Revoked,
 		Slot:      Slot(l),
 		Mode:      Mode(l.Mode),

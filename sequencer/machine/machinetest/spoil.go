@@ -8,8 +8,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 )
 
-// SpoilResponses moves the actors of m to a host that destroys each response as soon as the contract
-// of [machine.Actor] allows. It returns m.
+// SpoilResponses moves the actors of m to a host that destroys each response as soon as the
+// contract of [machine.Actor] allows. It returns m.
 //
 // A real host reuses its responses, so a late read sees the next one. That looks plausible, and may
 // even be right in most tests. Here it sees nonsense, and the test fails.
