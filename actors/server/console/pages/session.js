@@ -6,6 +6,7 @@ import { chainGraph, rootCallout } from "../ui/chain.js";
 import { badge, card, columns, facts, heading, muted, none, note, table } from "../ui/components.js";
 import { awaitedLocks, pageSize, pager, revokedMark, sessionState } from "../ui/lists.js";
 import { fullName, host, lockLink, name, sessionLink } from "../ui/names.js";
+import { isQueuePaused, requestMode } from "../ui/pools.js";
 import { allProblems, problemList } from "../ui/problems.js";
 import { revokeLeaseButton, revokeSessionButton } from "../ui/revoke.js";
 import { skipsCard } from "../ui/skips.js";
@@ -56,9 +57,10 @@ export function view(app, data) {
     return fullPage("session", "This session is not open", text);
   }
   const isWaiting = chain.links.length > 0;
+  const awaited = contended.filter((lock) => !isQueuePaused(lock));
   const graph =
-    isWaiting || contended.length > 0
-      ? chainGraph(session.info, contended, chain)
+    isWaiting || awaited.length > 0
+      ? chainGraph(session.info, awaited, chain)
       : note("This session is not waiting, and no other is waiting for it.");
   return [
     heading(fullName(session.info.name), {
@@ -140,7 +142,7 @@ function requestCard(app, { requested, requestedCount }) {
     `${count(requestedCount, "lock")}: ${totals.join(", ")}`,
     table(rows.slice(start, end), ({ lock }) => lock, [
       ["Lock", ({ lock }) => lockLink(lock)],
-      ["Mode", ({ mode, limit }) => (limit ? `semaphore of ${limit}` : enumText(mode)), "fit"],
+      ["Mode", (request) => requestMode(request, request), "fit"],
       ["State", ({ text, tone }) => badge(tone, text), "fit"],
     ]),
     pager("session", app.params, end < rows.length && String(end), "requested"),
