@@ -8,9 +8,9 @@ import (
 
 	"github.com/asynkron/protoactor-go/actor"
 
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/oplog"
+	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
 // A SyntaxError reports that the input of [Run] or [Replay] is not a log. Its fields Line and
@@ -34,7 +34,7 @@ type SyntaxError = oplog.SyntaxError
 func Run(ctx context.Context, system *actor.ActorSystem, log []byte) ([]byte, error) {
 	decoder := oplog.NewDecoder(bytes.NewReader(log), "log", oplog.Array)
 	out := []byte{'['}
-	write := func(results []lease.Result) error {
+	write := func(results []plain.Result) error {
 		for i := range results {
 			if len(out) > len("[") {
 				out = append(out, ',')
@@ -58,7 +58,7 @@ func Run(ctx context.Context, system *actor.ActorSystem, log []byte) ([]byte, er
 func Replay(ctx context.Context, system *actor.ActorSystem, log io.Reader, results io.Writer) error {
 	decoder := oplog.NewDecoder(log, "log", oplog.Lines)
 	out := bufio.NewWriter(results)
-	write := func(batch []lease.Result) error {
+	write := func(batch []plain.Result) error {
 		for i := range batch {
 			line := oplog.AppendResult(out.AvailableBuffer(), &batch[i])
 			if _, err := out.Write(append(line, '\n')); err != nil {

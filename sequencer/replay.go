@@ -9,8 +9,8 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
+	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
 const (
@@ -33,12 +33,12 @@ const (
 // retain its argument, and neither is running when Replay returns.
 //
 // Replay returns nil at the end of the log, and otherwise the first error from read, write, ctx or
-// an actor. It also fails at an operation that is not [lease.Operation.WellFormed], which a Decoder
+// an actor. It also fails at an operation that is not [plain.Operation.WellFormed], which a Decoder
 // never returns. The actors stop shortly after it returns.
 func Replay(ctx context.Context, system *actor.ActorSystem,
-	read func([]lease.Operation) (int, error), write func([]lease.Result) error) error {
+	read func([]plain.Operation) (int, error), write func([]plain.Result) error) error {
 	m := machine.NewPlain()
-	run := func(ops []lease.Operation, results []lease.Result) error {
+	run := func(ops []plain.Operation, results []plain.Result) error {
 		for i := range ops {
 			m.Do(&ops[i], &results[i])
 		}
@@ -81,8 +81,8 @@ type pipeline struct {
 // A batch is the operations of one read, with room for their results.
 type batch struct {
 	n       int
-	ops     [replayBatch]lease.Operation
-	results [replayBatch]lease.Result
+	ops     [replayBatch]plain.Operation
+	results [replayBatch]plain.Result
 }
 
 // A part is a range of a batch whose results are ready.
@@ -91,7 +91,7 @@ type part struct {
 	start, end int
 }
 
-func (p *pipeline) readAll(ctx context.Context, read func([]lease.Operation) (int, error)) error {
+func (p *pipeline) readAll(ctx context.Context, read func([]plain.Operation) (int, error)) error {
 	defer close(p.toRun)
 	var free []*batch
 	for unwritten := 0; ; {
@@ -131,7 +131,7 @@ func (p *pipeline) readAll(ctx context.Context, read func([]lease.Operation) (in
 }
 
 // fill reads operations into b, and keeps those before the first malformed one.
-func (b *batch) fill(read func([]lease.Operation) (int, error)) (err error) {
+func (b *batch) fill(read func([]plain.Operation) (int, error)) (err error) {
 	b.n, err = read(b.ops[:])
 	for i := range b.n {
 		if !b.ops[i].WellFormed() { // an acquire without a TTL, for example, would never expire
@@ -142,7 +142,7 @@ func (b *batch) fill(read func([]lease.Operation) (int, error)) (err error) {
 	return err
 }
 
-func (p *pipeline) runAll(ctx context.Context, run func([]lease.Operation, []lease.Result) error) error {
+func (p *pipeline) runAll(ctx context.Context, run func([]plain.Operation, []plain.Result) error) error {
 	defer close(p.toWrite)
 	for b := range p.toRun {
 		// The batch may be refilled as soon as its last part has been sent.
@@ -165,7 +165,7 @@ func (p *pipeline) runAll(ctx context.Context, run func([]lease.Operation, []lea
 	return nil
 }
 
-func (p *pipeline) writeAll(write func([]lease.Result) error) error {
+func (p *pipeline) writeAll(write func([]plain.Result) error) error {
 	for ready := range p.toWrite {
 		if err := write(ready.results[ready.start:ready.end]); err != nil {
 			close(p.writeFailed)
@@ -182,14 +182,14 @@ func (p *pipeline) writeAll(write func([]lease.Result) error) error {
 // nextPart returns how many of ops to run together. A repeat can take a long time, so it gets a
 // part of its own. That way the earlier results are written without waiting for it, and a
 // cancellation is noticed as soon as it ends.
-func nextPart(ops []lease.Operation) int {
+func nextPart(ops []plain.Operation) int {
 	listings := 0
 	for i := range ops {
 		kind := ops[i].Kind
-		if kind == lease.Inspect || kind == lease.Status {
+		if kind == plain.Inspect || kind == plain.Status {
 			listings++
 		}
-		if kind == lease.Repeat || listings > maxListings {
+		if kind == plain.Repeat || listings > maxListings {
 			return max(i, 1)
 		}
 	}

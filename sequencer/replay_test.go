@@ -7,31 +7,32 @@ import (
 	"testing/synctest"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
 func TestReplayStopsAtMalformedOperation(t *testing.T) {
-	valid := lease.Operation{Kind: lease.Acquire, Client: "a", Lock: "L", TTL: 1}
-	noTTL := lease.Operation{Kind: lease.Acquire, Client: "b", Lock: "M"}
-	repeat := func(r lease.Repetition) lease.Operation {
-		return lease.Operation{Kind: lease.Repeat, Repeat: &r}
+	valid := plain.Operation{Kind: plain.Acquire, Client: "a", Lock: "L", TTL: 1}
+	noTTL := plain.Operation{Kind: plain.Acquire, Client: "b", Lock: "M"}
+	repeat := func(r plain.Repetition) plain.Operation {
+		return plain.Operation{Kind: plain.Repeat, Repeat: &r}
 	}
-	for name, op := range map[string]lease.Operation{
+	for name, op := range map[string]plain.Operation{
 		"zero value":         {},
 		"unknown kind":       {Kind: 99},
 		"no TTL":             noTTL,
-		"no lock":            {Kind: lease.Acquire, Client: "b", TTL: 1},
-		"no token":           {Kind: lease.Write, Lock: "L", Key: "k", Value: "v"},
-		"huge timestamp":     {Kind: lease.Status, Client: "a", At: lease.MaxMagnitude + 1},
-		"no repetition":      {Kind: lease.Repeat},
-		"huge count":         repeat(lease.Repetition{Count: lease.MaxRepeatCount + 1, Template: valid}),
-		"huge step":          repeat(lease.Repetition{Count: 1, Step: lease.MaxMagnitude + 1, Template: valid}),
-		"malformed template": repeat(lease.Repetition{Count: 1, Template: noTTL}),
+		"no lock":            {Kind: plain.Acquire, Client: "b", TTL: 1},
+		"no token":           {Kind: plain.Write, Lock: "L", Key: "k", Value: "v"},
+		"huge timestamp":     {Kind: plain.Status, Client: "a", At: lease.MaxMagnitude + 1},
+		"no repetition":      {Kind: plain.Repeat},
+		"huge count":         repeat(plain.Repetition{Count: plain.MaxRepeatCount + 1, Template: valid}),
+		"huge step":          repeat(plain.Repetition{Count: 1, Step: lease.MaxMagnitude + 1, Template: valid}),
+		"malformed template": repeat(plain.Repetition{Count: 1, Template: noTTL}),
 	} {
 		written := 0
-		read := func(ops []lease.Operation) (int, error) {
-			return copy(ops, []lease.Operation{valid, op, valid}), io.EOF
+		read := func(ops []plain.Operation) (int, error) {
+			return copy(ops, []plain.Operation{valid, op, valid}), io.EOF
 		}
-		write := func(results []lease.Result) error {
+		write := func(results []plain.Result) error {
 			written += len(results)
 			return nil
 		}
@@ -46,15 +47,15 @@ func TestReplayReadsAheadOnlyAfterFullReadsAndWithinALimit(t *testing.T) {
 	for size, want := range map[int]int{replayBatch: maxBatches, replayBatch - 1: 1} {
 		synctest.Test(t, func(t *testing.T) {
 			reads := 0
-			read := func(ops []lease.Operation) (int, error) {
+			read := func(ops []plain.Operation) (int, error) {
 				reads++
 				for i := range size {
-					ops[i] = lease.Operation{Kind: lease.Status, Client: "a"}
+					ops[i] = plain.Operation{Kind: plain.Status, Client: "a"}
 				}
 				return size, nil
 			}
 			failure := errors.New("failure")
-			err := Replay(t.Context(), nil, read, func(results []lease.Result) error {
+			err := Replay(t.Context(), nil, read, func(results []plain.Result) error {
 				if len(results) != maxListings {
 					t.Errorf("got %d listings at once, want %d", len(results), maxListings)
 				}

@@ -47,7 +47,7 @@ var (
 	ErrClosed = transport.ErrClosed
 	// ErrStaleToken means that the store has accepted a higher token for the lock. It is the same
 	// error as fence.ErrStaleToken, so one check covers the built-in store and your own.
-	ErrStaleToken error = lease.StaleToken
+	ErrStaleToken = lease.ErrStaleToken
 	// ErrOutcomeUnknown means that a Write, a Delete, a change of a pool's size or a cluster action of
 	// package durable may have taken effect, or may still do so. It is the same error as
 	// fence.ErrOutcomeUnknown.

@@ -13,10 +13,10 @@ var (
 	// ErrStaleToken means that the store has accepted a higher token. The caller must stop and not
 	// retry. The stores return a *[StaleTokenError], which has both tokens. ErrStaleToken is the
 	// same error as client.ErrStaleToken.
-	ErrStaleToken error = lease.StaleToken
+	ErrStaleToken = lease.ErrStaleToken
 
 	// ErrInvalid means that a name or token is invalid. Nothing was written.
-	ErrInvalid error = lease.InvalidArguments
+	ErrInvalid = errors.New("invalid arguments")
 
 	// ErrConflict reports a serialization failure, a deadlock, a lock timeout or too many lost
 	// races. Nothing was written, and a retry may succeed.

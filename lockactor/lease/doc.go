@@ -1,6 +1,6 @@
 // Package lease defines the values that the state machines exchange: a [ClientInfo], its [Entry] on
-// a lock, the [Event] that reports a change, and the [Operation] and [Result] of a plain log. The
-// package is plumbing, with no compatibility promise.
+// a lock, and the [Event] that reports a change. The package is plumbing, with no compatibility
+// promise.
 //
 // Programs know [Token] as client.Token or fence.Token, and need none of the other types.
 //

@@ -7,16 +7,17 @@ import (
 	"github.com/leasekeeper/lkactor/deadlock"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
-func acquire(client, lock string) lease.Operation {
-	return lease.Operation{Kind: lease.Acquire, Client: client, Lock: lock, TTL: 60}
+func acquire(client, lock string) plain.Operation {
+	return plain.Operation{Kind: plain.Acquire, Client: client, Lock: lock, TTL: 60}
 }
 
 // A deadlock search examines only reachable edges, each a bounded number of times.
 func TestS_CostOfARequest(t *testing.T) {
 	name := func(kind string, i int) string { return fmt.Sprint(kind, i) }
-	share := func(client, lock string) lease.Operation {
+	share := func(client, lock string) plain.Operation {
 		op := acquire(client, lock)
 		op.Mode = lease.Shared
 		return op
@@ -24,14 +25,14 @@ func TestS_CostOfARequest(t *testing.T) {
 	tests := []struct {
 		name string
 		// setup returns the operations that precede the request, for size n.
-		setup    func(n int) []lease.Operation
-		request  lease.Operation
+		setup    func(n int) []plain.Operation
+		request  plain.Operation
 		victims  func(n int) int
 		maxEdges func(n int) int
 	}{
 		{
 			name: "no client waits for the requester",
-			setup: func(n int) (ops []lease.Operation) {
+			setup: func(n int) (ops []plain.Operation) {
 				ops = append(ops, acquire("me", "K"))
 				for i := range n {
 					reader := name("r", i)
@@ -45,7 +46,7 @@ func TestS_CostOfARequest(t *testing.T) {
 		},
 		{
 			name: "the requester holds many locks that others wait for",
-			setup: func(n int) (ops []lease.Operation) {
+			setup: func(n int) (ops []plain.Operation) {
 				for i := range n {
 					waiter := name("w", i)
 					own := name("own", i)
@@ -59,7 +60,7 @@ func TestS_CostOfARequest(t *testing.T) {
 		},
 		{
 			name: "many are ahead of the requester in the queue",
-			setup: func(n int) (ops []lease.Operation) {
+			setup: func(n int) (ops []plain.Operation) {
 				ops = append(ops, acquire("holder", "L"), acquire("me", "K"), acquire("other", "K"))
 				for i := range n {
 					waiter := name("w", i)
@@ -74,7 +75,7 @@ func TestS_CostOfARequest(t *testing.T) {
 		},
 		{
 			name: "the holder of the lock holds many that others wait for",
-			setup: func(n int) (ops []lease.Operation) {
+			setup: func(n int) (ops []plain.Operation) {
 				ops = append(ops, acquire("holder", "L"), acquire("me", "K"), acquire("other", "K"))
 				for i := range n {
 					waiter := name("w", i)
@@ -89,7 +90,7 @@ func TestS_CostOfARequest(t *testing.T) {
 		},
 		{
 			name: "a ring",
-			setup: func(n int) (ops []lease.Operation) {
+			setup: func(n int) (ops []plain.Operation) {
 				ops = append(ops, acquire("me", "L0"))
 				for i := 1; i < n; i++ {
 					client := name("c", i)
@@ -110,7 +111,7 @@ func TestS_CostOfARequest(t *testing.T) {
 		},
 		{
 			name: "many younger clients are between the requester and the holder",
-			setup: func(n int) (ops []lease.Operation) {
+			setup: func(n int) (ops []plain.Operation) {
 				ops = append(ops, acquire("holder", "L"), acquire("me", "K"))
 				for i := range n {
 					waiter := name("w", i)
@@ -125,7 +126,7 @@ func TestS_CostOfARequest(t *testing.T) {
 		},
 		{
 			name: "many readers of whom one is on the cycle",
-			setup: func(n int) (ops []lease.Operation) {
+			setup: func(n int) (ops []plain.Operation) {
 				ops = append(ops, acquire("me", "K"))
 				for i := range n {
 					reader := name("r", i)
@@ -154,18 +155,18 @@ func TestS_CostOfARequest(t *testing.T) {
 }
 
 // edgesOf returns the number of victims of a request, and the number of edges examined.
-func edgesOf(t *testing.T, setup []lease.Operation, request lease.Operation) (victims, edges int) {
+func edgesOf(t *testing.T, setup []plain.Operation, request plain.Operation) (victims, edges int) {
 	m := NewPlain()
-	var result lease.Result
+	var result plain.Result
 	for _, op := range setup {
 		m.Do(&op, &result)
-		if result.Outcome == lease.Failed || len(result.Victims) > 0 {
+		if result.Outcome == plain.Failed || len(result.Victims) > 0 {
 			t.Fatalf("%+v: %+v", op, result)
 		}
 	}
 	before := m.Stats().Visits
 	m.Do(&request, &result)
-	if result.Outcome == lease.Failed {
+	if result.Outcome == plain.Failed {
 		t.Fatal(result.Code)
 	}
 	return len(result.Victims), int(m.Stats().Visits - before)
@@ -174,7 +175,7 @@ func edgesOf(t *testing.T, setup []lease.Operation, request lease.Operation) (vi
 // If a writer repeatedly queues behind many readers, the readers are added to the graph only once.
 func TestS_HoldersEnterTheGraphOnce(t *testing.T) {
 	m := NewPlain()
-	do := func(op lease.Operation) { m.Do(&op, new(lease.Result)) }
+	do := func(op plain.Operation) { m.Do(&op, new(plain.Result)) }
 	for i := range 1000 {
 		op := acquire(fmt.Sprint(i), "L")
 		op.Mode = lease.Shared
@@ -188,7 +189,7 @@ func TestS_HoldersEnterTheGraphOnce(t *testing.T) {
 	}
 	for range 100 {
 		do(acquire("writer", "L"))
-		do(lease.Operation{Kind: lease.Release, Client: "writer", Lock: "L"})
+		do(plain.Operation{Kind: plain.Release, Client: "writer", Lock: "L"})
 	}
 	if sent != 1000+2*100 {
 		t.Errorf("sent %d events to the graph, want one for each reader and two for each round", sent)
@@ -198,13 +199,13 @@ func TestS_HoldersEnterTheGraphOnce(t *testing.T) {
 func TestSteadyStateDoesNotAllocate(t *testing.T) {
 	m := NewPlain()
 	op := acquire("a", "L")
-	result := new(lease.Result)
+	result := new(plain.Result)
 	allocs := testing.AllocsPerRun(100, func() {
-		for _, kind := range []lease.Kind{lease.Acquire, lease.Renew, lease.Release} {
+		for _, kind := range []plain.Kind{plain.Acquire, plain.Renew, plain.Release} {
 			op.Kind = kind
 			op.At++
 			m.Do(&op, result)
-			if result.Outcome == lease.Failed {
+			if result.Outcome == plain.Failed {
 				t.Fatal(result.Code)
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor"
 	"github.com/leasekeeper/lkactor/lockactor/cell"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
 // A Machine is the state machine of a lock service. It runs either plain operations or live
@@ -88,8 +89,8 @@ type Observer struct {
 	Refused func(oldest *lease.Entry)
 	// Begin and End enclose each plain operation, including the expiries that it triggers. The runs
 	// of a repeat are nested inside the repeat.
-	Begin func(now lease.Instant, op *lease.Operation)
-	End   func(*lease.Result)
+	Begin func(now lease.Instant, op *plain.Operation)
+	End   func(*plain.Result)
 }
 
 // newMachine returns an empty machine whose actors run inline.

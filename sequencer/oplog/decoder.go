@@ -7,7 +7,7 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
-	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
 const (
@@ -66,7 +66,7 @@ func NewDecoder(r io.Reader, name string, format Format) *Decoder {
 //
 // In [Lines] format, Read returns the operations that are available instead of waiting for more, so
 // that an interactive caller gets each result immediately.
-func (d *Decoder) Read(ops []lease.Operation) (n int, err error) {
+func (d *Decoder) Read(ops []plain.Operation) (n int, err error) {
 	size := 0
 	for n < len(ops) && size <= maxBatchSize {
 		if !d.next() {

@@ -9,17 +9,18 @@ import (
 	"testing"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
 var formats = []Format{Array, Lines}
 
 // decodeAll returns all operations before the end of the input or the first error.
-func decodeAll(r io.Reader, format Format) ([]lease.Operation, error) {
+func decodeAll(r io.Reader, format Format) ([]plain.Operation, error) {
 	return readAll(NewDecoder(r, "log", format))
 }
 
-func readAll(d *Decoder) (ops []lease.Operation, err error) {
-	buf := make([]lease.Operation, 16)
+func readAll(d *Decoder) (ops []plain.Operation, err error) {
+	buf := make([]plain.Operation, 16)
 	for {
 		n, err := d.Read(buf)
 		ops = append(ops, buf[:n]...)
@@ -41,11 +42,11 @@ func join(format Format, entries ...string) string {
 }
 
 // longLog returns a log that spans many buffers, and the operations in it.
-func longLog(format Format) (log []byte, ops []lease.Operation) {
+func longLog(format Format) (log []byte, ops []plain.Operation) {
 	var entries []string
 	for i := range 5000 {
-		op := lease.Operation{
-			Kind:   lease.Acquire,
+		op := plain.Operation{
+			Kind:   plain.Acquire,
 			At:     lease.Instant(i / 3),
 			TTL:    lease.Duration(i%60 + 1),
 			Client: fmt.Sprint("client-", i%977),
@@ -91,7 +92,7 @@ func BenchmarkDecode(b *testing.B) {
 func TestReadReturnsOperationsBeforeError(t *testing.T) {
 	for format, log := range map[Format]string{Array: `[1,2,!,3]`, Lines: "1\n2\n!\n3\n"} {
 		d := NewDecoder(strings.NewReader(log), "log", format)
-		ops := make([]lease.Operation, 10)
+		ops := make([]plain.Operation, 10)
 		if n, err := d.Read(ops); n != 2 || err != nil {
 			t.Errorf("%s: first Read = %d, %v; want 2, nil", format, n, err)
 		}
@@ -122,7 +123,7 @@ func (r *chunkReader) Read(p []byte) (int, error) {
 func TestReadDoesNotWaitForMoreLines(t *testing.T) {
 	input := &chunkReader{chunks: []string{"[1]\n\n", "\n", "[2]\n[3]\n[", "4", "]\n"}}
 	d := NewDecoder(input, "log", Lines)
-	ops := make([]lease.Operation, 10)
+	ops := make([]plain.Operation, 10)
 	for _, want := range []struct {
 		n     int
 		calls int

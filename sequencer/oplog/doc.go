@@ -8,7 +8,7 @@
 //
 // Bad input comes in two kinds. Text that is not JSON ends the log with a [SyntaxError]. A JSON
 // value that is not a valid operation (rules O1 to O7 and R3 in docs/reference/rules.md) is decoded
-// as a [lease.Invalid] operation, which has a result like any other.
+// as a [plain.Invalid] operation, which has a result like any other.
 //
 // The history files of a live engine have a different format; see package history.
 package oplog

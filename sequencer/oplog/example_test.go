@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/oplog"
+	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
 func ExampleDecoder() {
@@ -13,7 +13,7 @@ func ExampleDecoder() {
 ["acquire", 5, "etl-b", "exports/daily", 0]
 ["release", 9 "etl-a", "exports/daily"]`
 	decoder := oplog.NewDecoder(strings.NewReader(text), "audit.log", oplog.Lines)
-	ops := make([]lease.Operation, 100)
+	ops := make([]plain.Operation, 100)
 	for {
 		n, err := decoder.Read(ops)
 		if err != nil { // io.EOF at the end of a complete log
@@ -21,7 +21,7 @@ func ExampleDecoder() {
 			break
 		}
 		for _, op := range ops[:n] {
-			if op.Kind == lease.Invalid {
+			if op.Kind == plain.Invalid {
 				fmt.Println("invalid:", op.Reason)
 			} else {
 				fmt.Println(op.Kind, op.Client, op.Lock)
@@ -35,9 +35,9 @@ func ExampleDecoder() {
 }
 
 func ExampleAppendResult() {
-	for _, result := range []lease.Result{
-		{Outcome: lease.Granted, Token: 1, ExpiresAt: 30},
-		{Outcome: lease.Failed, Code: lease.NotHolder},
+	for _, result := range []plain.Result{
+		{Outcome: plain.Granted, Token: 1, ExpiresAt: 30},
+		{Outcome: plain.Failed, Code: plain.NotHolder},
 	} {
 		fmt.Printf("%s\n", oplog.AppendResult(nil, &result))
 	}

@@ -8,7 +8,7 @@ import (
 	"testing/iotest"
 	"unicode/utf8"
 
-	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
 // FuzzDecode checks that the decoder never panics, and that its output depends neither on the
@@ -81,8 +81,8 @@ func checkAgainstEncodingJSON(t *testing.T, text []byte) {
 	}
 }
 
-func checkInvariants(t *testing.T, op *lease.Operation) {
-	invalid := op.Kind == lease.Invalid
+func checkInvariants(t *testing.T, op *plain.Operation) {
+	invalid := op.Kind == plain.Invalid
 	hasCode := op.Code != 0
 	hasReason := op.Reason != ""
 	if hasCode != invalid || hasReason != invalid {

@@ -6,18 +6,18 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
 func TestNestingLimit(t *testing.T) {
 	nested := func(depth int) string { return strings.Repeat("[", depth) + strings.Repeat("]", depth) }
 	for format, deepest := range map[Format]int{Array: maxDepth - 1, Lines: maxDepth} {
-		decode := func(entry string) ([]lease.Operation, error) {
+		decode := func(entry string) ([]plain.Operation, error) {
 			log := join(format, entry)
 			return decodeAll(strings.NewReader(log), format)
 		}
 		ops, err := decode(nested(deepest))
-		if err != nil || len(ops) != 1 || ops[0].Code != lease.InvalidArguments {
+		if err != nil || len(ops) != 1 || ops[0].Code != plain.InvalidArguments {
 			t.Errorf("%s: got %v and error %v, want one invalid operation", format, ops, err)
 		}
 		const want = "log:1:10001: expected at most 10000 levels of nesting, found one level more"
@@ -107,7 +107,7 @@ func TestReadLimitsBatchSize(t *testing.T) {
 	op := `["status",0,"` + strings.Repeat("x", maxBatchSize) + `"]`
 	input := join(Array, op, op, op)
 	d := NewDecoder(strings.NewReader(input), "log", Array)
-	if n, err := d.Read(make([]lease.Operation, 3)); n != 1 || err != nil {
+	if n, err := d.Read(make([]plain.Operation, 3)); n != 1 || err != nil {
 		t.Errorf("Read = %d, %v; want 1, nil", n, err)
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/internal/repeat"
+	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
 // maxElements is the number of elements that are needed to validate an operation: a name, a
@@ -23,50 +24,50 @@ var signatures = [...]struct {
 	args     []string
 	required int
 }{
-	lease.Acquire: {[]string{"client", "lock", "ttl", "mode"}, 3},
-	lease.Renew:   {[]string{"client", "lock", "ttl"}, 3},
-	lease.Release: {[]string{"client", "lock"}, 2},
-	lease.Inspect: {[]string{"lock"}, 1},
-	lease.Status:  {[]string{"client"}, 1},
-	lease.Write:   {[]string{"lock", "key", "value", "token"}, 4},
-	lease.Read:    {[]string{"lock", "key"}, 2},
-	lease.Repeat:  {[]string{"count", "step", "template"}, 3},
+	plain.Acquire: {[]string{"client", "lock", "ttl", "mode"}, 3},
+	plain.Renew:   {[]string{"client", "lock", "ttl"}, 3},
+	plain.Release: {[]string{"client", "lock"}, 2},
+	plain.Inspect: {[]string{"lock"}, 1},
+	plain.Status:  {[]string{"client"}, 1},
+	plain.Write:   {[]string{"lock", "key", "value", "token"}, 4},
+	plain.Read:    {[]string{"lock", "key"}, 2},
+	plain.Repeat:  {[]string{"count", "step", "template"}, 3},
 }
 
 // parseOperation decodes an entry into op, given its text and first elements. If a check fails, op
-// becomes a [lease.Invalid] operation.
-func parseOperation(op *lease.Operation, text string, elements []string) {
-	*op = lease.Operation{}
+// becomes a [plain.Invalid] operation.
+func parseOperation(op *plain.Operation, text string, elements []string) {
+	*op = plain.Operation{}
 	if text[0] != '[' || len(elements) < 2 {
 		op.Untimed = true
 		reason := describe("operation", text, "is not an array with a name and a timestamp")
-		reject(op, lease.InvalidArguments, "O1", reason)
+		reject(op, plain.InvalidArguments, "O1", reason)
 		return
 	}
 	parseCall(op, elements[0], elements[2:])
-	if op.Code == lease.UnknownOperation {
+	if op.Code == plain.UnknownOperation {
 		return
 	}
 	// An invalid timestamp takes precedence over invalid arguments.
 	problem := setInteger(&op.At, elements[1], -lease.MaxMagnitude, lease.MaxMagnitude)
 	if problem != "" {
 		op.Untimed = true
-		reject(op, lease.InvalidArguments, "O3", describe("timestamp", elements[1], problem))
+		reject(op, plain.InvalidArguments, "O3", describe("timestamp", elements[1], problem))
 	}
 }
 
 // parseCall decodes the name (O2) and arguments (O5 to O7) of an operation or template into op.
-func parseCall(op *lease.Operation, name string, args []string) {
+func parseCall(op *plain.Operation, name string, args []string) {
 	op.Kind = parseKind(name)
-	if op.Kind == lease.Invalid {
+	if op.Kind == plain.Invalid {
 		op.Untimed = true
-		reject(op, lease.UnknownOperation, "O2", describe("name", name, "is not a known operation"))
+		reject(op, plain.UnknownOperation, "O2", describe("name", name, "is not a known operation"))
 		return
 	}
 	signature := &signatures[op.Kind]
 	typeRule := "O6"
-	if op.Kind == lease.Repeat {
-		op.Repeat = new(lease.Repetition)
+	if op.Kind == plain.Repeat {
+		op.Repeat = new(plain.Repetition)
 		typeRule = "R3"
 	}
 
@@ -86,32 +87,32 @@ func parseCall(op *lease.Operation, name string, args []string) {
 	// The order of the cases is that of the rules, in which the first failed check is the result.
 	switch {
 	case len(args) < signature.required:
-		reject(op, lease.InvalidArguments, "O5", "the "+signature.args[len(args)]+" is missing")
+		reject(op, plain.InvalidArguments, "O5", "the "+signature.args[len(args)]+" is missing")
 	case len(args) > len(signature.args):
 		reason := fmt.Sprintf("too many arguments; %v takes %s", op.Kind, strings.Join(signature.args, ", "))
-		reject(op, lease.InvalidArguments, "O5", reason)
+		reject(op, plain.InvalidArguments, "O5", reason)
 	case typeError != "":
-		reject(op, lease.InvalidArguments, typeRule, typeError)
-	case ttl != "" && (op.TTL < 1 || op.TTL > lease.MaxTTLSeconds):
-		reason := describe("ttl", ttl, outOfRange(1, lease.MaxTTLSeconds))
-		reject(op, lease.InvalidTTL, "O7", reason)
+		reject(op, plain.InvalidArguments, typeRule, typeError)
+	case ttl != "" && (op.TTL < 1 || op.TTL > plain.MaxTTLSeconds):
+		reason := describe("ttl", ttl, outOfRange(1, plain.MaxTTLSeconds))
+		reject(op, plain.InvalidTTL, "O7", reason)
 	}
 }
 
-// parseKind returns the operation that a JSON value names, or [lease.Invalid].
-func parseKind(text string) lease.Kind {
+// parseKind returns the operation that a JSON value names, or [plain.Invalid].
+func parseKind(text string) plain.Kind {
 	name, _ := unquote(text)
-	for kind := lease.Acquire; int(kind) < len(signatures); kind++ {
+	for kind := plain.Acquire; int(kind) < len(signatures); kind++ {
 		if kind.String() == name {
 			return kind
 		}
 	}
-	return lease.Invalid
+	return plain.Invalid
 }
 
 // setArgument decodes the named argument into op. Like the other set functions, it returns "" on
 // success, and otherwise a phrase such as "is empty".
-func setArgument(op *lease.Operation, name, text string) (problem string) {
+func setArgument(op *plain.Operation, name, text string) (problem string) {
 	switch name {
 	case "client":
 		return setString(&op.Client, text)
@@ -128,7 +129,7 @@ func setArgument(op *lease.Operation, name, text string) (problem string) {
 	case "token":
 		return setInteger(&op.Token, text, 1, lease.MaxMagnitude)
 	case "count":
-		return setInteger(&op.Repeat.Count, text, 1, lease.MaxRepeatCount)
+		return setInteger(&op.Repeat.Count, text, 1, plain.MaxRepeatCount)
 	case "step":
 		return setInteger(&op.Repeat.Step, text, 0, lease.MaxMagnitude)
 	case "template":
@@ -183,7 +184,7 @@ func isNumber(text string) bool { return jsontext.Value(text[:1]).Kind() == json
 
 // setTemplate decodes the template of a repeat (R3). A template is allowed to be an invalid
 // operation, in which case every run fails.
-func setTemplate(dst *lease.Operation, text string) (problem string) {
+func setTemplate(dst *plain.Operation, text string) (problem string) {
 	elements := firstElements(text)
 	if text[0] != '[' || len(elements) == 0 {
 		return "is not an array with a name"
@@ -191,7 +192,7 @@ func setTemplate(dst *lease.Operation, text string) (problem string) {
 	if _, problem := unquote(elements[0]); problem != "" {
 		return "has a name that " + problem
 	}
-	if parseKind(elements[0]) == lease.Repeat {
+	if parseKind(elements[0]) == plain.Repeat {
 		return "is itself a repeat"
 	}
 
@@ -245,9 +246,9 @@ var verbatimBytes = func() (table [256]bool) {
 }()
 
 // reject turns op into an invalid operation that fails with code.
-func reject(op *lease.Operation, code lease.Code, rule, reason string) {
-	*op = lease.Operation{
-		Kind:    lease.Invalid,
+func reject(op *plain.Operation, code plain.Code, rule, reason string) {
+	*op = plain.Operation{
+		Kind:    plain.Invalid,
 		Code:    code,
 		Reason:  reason + " (" + rule + ")",
 		Untimed: op.Untimed,

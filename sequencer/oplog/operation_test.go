@@ -9,16 +9,17 @@ import (
 	"testing"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
 // An entry is the text of an operation and its expected decoding.
 type entry struct {
 	text string
-	want lease.Operation
+	want plain.Operation
 }
 
 // allDecodeTo returns entries that expect the same operation for each text.
-func allDecodeTo(op lease.Operation, texts ...string) (entries []entry) {
+func allDecodeTo(op plain.Operation, texts ...string) (entries []entry) {
 	for _, text := range texts {
 		entries = append(entries, entry{text, op})
 	}
@@ -48,13 +49,13 @@ func checkEntries(t *testing.T, lists ...[]entry) {
 }
 
 // withoutReasons clears the fields of invalid operations that serve only as an explanation.
-func withoutReasons(ops []lease.Operation) []lease.Operation {
+func withoutReasons(ops []plain.Operation) []plain.Operation {
 	for i := range ops {
 		op := &ops[i]
 		if op.Repeat != nil {
 			op = &op.Repeat.Template
 		}
-		if op.Kind == lease.Invalid {
+		if op.Kind == plain.Invalid {
 			op.Reason = ""
 			op.Client = ""
 			op.Lock = ""
@@ -64,16 +65,16 @@ func withoutReasons(ops []lease.Operation) []lease.Operation {
 }
 
 var (
-	untimedInvalid = lease.Operation{Code: lease.InvalidArguments, Untimed: true}
-	unknown        = lease.Operation{Code: lease.UnknownOperation, Untimed: true}
+	untimedInvalid = plain.Operation{Code: plain.InvalidArguments, Untimed: true}
+	unknown        = plain.Operation{Code: plain.UnknownOperation, Untimed: true}
 )
 
-func invalidAt(at lease.Instant) lease.Operation {
-	return lease.Operation{At: at, Code: lease.InvalidArguments}
+func invalidAt(at lease.Instant) plain.Operation {
+	return plain.Operation{At: at, Code: plain.InvalidArguments}
 }
 
-func badTTLAt(at lease.Instant) lease.Operation {
-	return lease.Operation{At: at, Code: lease.InvalidTTL}
+func badTTLAt(at lease.Instant) plain.Operation {
+	return plain.Operation{At: at, Code: plain.InvalidTTL}
 }
 
 func TestInvalidOperationsHaveReasons(t *testing.T) {
@@ -110,25 +111,25 @@ func TestInvalidOperationsHaveReasons(t *testing.T) {
 
 func TestValidOperations(t *testing.T) {
 	checkEntries(t, []entry{
-		{`["acquire",-3,"c","l",60]`, lease.Operation{Kind: lease.Acquire, At: -3, Client: "c", Lock: "l", TTL: 60}},
+		{`["acquire",-3,"c","l",60]`, plain.Operation{Kind: plain.Acquire, At: -3, Client: "c", Lock: "l", TTL: 60}},
 		{
 			`["acquire",0,"c","l",1,"shared"]`,
-			lease.Operation{Kind: lease.Acquire, Client: "c", Lock: "l", TTL: 1, Mode: lease.Shared},
+			plain.Operation{Kind: plain.Acquire, Client: "c", Lock: "l", TTL: 1, Mode: lease.Shared},
 		},
 		{
 			`["acquire",0,"c","l",86400,"exclusive"]`,
-			lease.Operation{Kind: lease.Acquire, Client: "c", Lock: "l", TTL: 86400},
+			plain.Operation{Kind: plain.Acquire, Client: "c", Lock: "l", TTL: 86400},
 		},
-		{`["renew",1,"c","l",2]`, lease.Operation{Kind: lease.Renew, At: 1, Client: "c", Lock: "l", TTL: 2}},
-		{`["release",1,"c","l"]`, lease.Operation{Kind: lease.Release, At: 1, Client: "c", Lock: "l"}},
-		{`["inspect",1,"l"]`, lease.Operation{Kind: lease.Inspect, At: 1, Lock: "l"}},
-		{`["status",1,"c"]`, lease.Operation{Kind: lease.Status, At: 1, Client: "c"}},
+		{`["renew",1,"c","l",2]`, plain.Operation{Kind: plain.Renew, At: 1, Client: "c", Lock: "l", TTL: 2}},
+		{`["release",1,"c","l"]`, plain.Operation{Kind: plain.Release, At: 1, Client: "c", Lock: "l"}},
+		{`["inspect",1,"l"]`, plain.Operation{Kind: plain.Inspect, At: 1, Lock: "l"}},
+		{`["status",1,"c"]`, plain.Operation{Kind: plain.Status, At: 1, Client: "c"}},
 		{
 			`["write",1,"l","k","v",7]`,
-			lease.Operation{Kind: lease.Write, At: 1, Lock: "l", Key: "k", Value: "v", Token: 7},
+			plain.Operation{Kind: plain.Write, At: 1, Lock: "l", Key: "k", Value: "v", Token: 7},
 		},
-		{`["read",1,"l","k"]`, lease.Operation{Kind: lease.Read, At: 1, Lock: "l", Key: "k"}},
-		{" [ \"read\"\t,\r1 , \"l\",\t\t\"k\" ] ", lease.Operation{Kind: lease.Read, At: 1, Lock: "l", Key: "k"}},
+		{`["read",1,"l","k"]`, plain.Operation{Kind: plain.Read, At: 1, Lock: "l", Key: "k"}},
+		{" [ \"read\"\t,\r1 , \"l\",\t\t\"k\" ] ", plain.Operation{Kind: plain.Read, At: 1, Lock: "l", Key: "k"}},
 	})
 }
 
@@ -147,8 +148,8 @@ func TestO2_NameIsCheckedBeforeTimestamp(t *testing.T) {
 		`[{"acquire":0},0]`, `["\ud800",0]`, `["nope",0,{"x":[[],{}]},[[]]]`,
 		`["acquire\u0000",0,"c","l",5]`, `["ａcquire",0]`,
 	), []entry{
-		{`["acq\u0075ire",0,"c","l",5]`, lease.Operation{Kind: lease.Acquire, Client: "c", Lock: "l", TTL: 5}},
-		{`["\u0072\u0065ad",0,"l","k"]`, lease.Operation{Kind: lease.Read, Lock: "l", Key: "k"}},
+		{`["acq\u0075ire",0,"c","l",5]`, plain.Operation{Kind: plain.Acquire, Client: "c", Lock: "l", TTL: 5}},
+		{`["\u0072\u0065ad",0,"l","k"]`, plain.Operation{Kind: plain.Read, Lock: "l", Key: "k"}},
 	})
 }
 
@@ -266,18 +267,18 @@ func TestO9_IntegersOfAnySize(t *testing.T) {
 
 func TestO9_MagnitudeLimit(t *testing.T) {
 	const limit = lease.MaxMagnitude
-	write := func(token int64) lease.Operation {
-		return lease.Operation{Kind: lease.Write, Lock: "l", Key: "k", Value: "v", Token: lease.Token(token)}
+	write := func(token int64) plain.Operation {
+		return plain.Operation{Kind: plain.Write, Lock: "l", Key: "k", Value: "v", Token: lease.Token(token)}
 	}
-	repeat := func(step int64) lease.Operation {
-		template := lease.Operation{Kind: lease.Status, Client: "c"}
-		repetition := &lease.Repetition{Count: 1, Step: lease.Duration(step), Template: template}
-		return lease.Operation{Kind: lease.Repeat, Repeat: repetition}
+	repeat := func(step int64) plain.Operation {
+		template := plain.Operation{Kind: plain.Status, Client: "c"}
+		repetition := &plain.Repetition{Count: 1, Step: lease.Duration(step), Template: template}
+		return plain.Operation{Kind: plain.Repeat, Repeat: repetition}
 	}
 	checkEntries(t, []entry{
-		{fmt.Sprintf(`["status",%d,"c"]`, int64(limit)), lease.Operation{Kind: lease.Status, At: limit, Client: "c"}},
-		{fmt.Sprintf(`["status",%d,"c"]`, int64(-limit)), lease.Operation{Kind: lease.Status, At: -limit, Client: "c"}},
-		{`["status",-0,"c"]`, lease.Operation{Kind: lease.Status, Client: "c"}},
+		{fmt.Sprintf(`["status",%d,"c"]`, int64(limit)), plain.Operation{Kind: plain.Status, At: limit, Client: "c"}},
+		{fmt.Sprintf(`["status",%d,"c"]`, int64(-limit)), plain.Operation{Kind: plain.Status, At: -limit, Client: "c"}},
+		{`["status",-0,"c"]`, plain.Operation{Kind: plain.Status, Client: "c"}},
 		{fmt.Sprintf(`["write",0,"l","k","v",%d]`, int64(limit)), write(limit)},
 		{`["write",0,"l","k","v",9007199254740993]`, write(9007199254740993)},
 		{fmt.Sprintf(`["repeat",0,1,%d,["status","c"]]`, int64(limit)), repeat(limit)},
@@ -312,7 +313,7 @@ func TestO10_StringsAreNotNormalized(t *testing.T) {
 		"\"\u2028\x7f\"":     "\u2028\x7f",
 		`"\uFFFF"`:           "\uffff",
 	} {
-		checkEntries(t, []entry{{`["status",0,` + text + `]`, lease.Operation{Kind: lease.Status, Client: want}}})
+		checkEntries(t, []entry{{`["status",0,` + text + `]`, plain.Operation{Kind: plain.Status, Client: want}}})
 	}
 }
 
@@ -327,6 +328,6 @@ func TestO10_InvalidUnicode(t *testing.T) {
 		checkEntries(t,
 			allDecodeTo(invalidAt(4), `["status",4,`+text+`]`),
 			allDecodeTo(unknown, `[`+text+`,4]`),
-			[]entry{{`["status",4,"c"]`, lease.Operation{Kind: lease.Status, At: 4, Client: "c"}}})
+			[]entry{{`["status",4,"c"]`, plain.Operation{Kind: plain.Status, At: 4, Client: "c"}}})
 	}
 }

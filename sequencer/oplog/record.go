@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
 // A Record is an operation together with the result that a service returned for it. In a log, it is
@@ -20,7 +20,7 @@ type Record struct {
 
 // ReadRecord reads an entry that is either a record or a bare operation. It decodes the operation
 // into op.
-func (d *Decoder) ReadRecord(op *lease.Operation) (Record, error) {
+func (d *Decoder) ReadRecord(op *plain.Operation) (Record, error) {
 	r, err := d.readRecord()
 	if err != nil {
 		return Record{}, err

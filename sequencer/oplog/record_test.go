@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
 func TestReadRecord(t *testing.T) {
@@ -16,16 +16,16 @@ func TestReadRecord(t *testing.T) {
 {"op":5,"result":{"a":[1]}}
 `
 	d := NewDecoder(strings.NewReader(log), "log", Lines)
-	var op lease.Operation
+	var op plain.Operation
 	for i, want := range []struct {
-		kind   lease.Kind
+		kind   plain.Kind
 		record Record
 	}{
-		{lease.Acquire, Record{`["acquire",1,"a","L",5]`, `["granted", 1, 6]`}},
-		{lease.Renew, Record{`["renew",2,"a","L",5]`, ""}},
-		{lease.Read, Record{`["read",3,"L","k"]`, "null"}},
-		{lease.Invalid, Record{`{"ops":"op"}`, ""}}, // not a record
-		{lease.Invalid, Record{"5", `{"a":[1]}`}},
+		{plain.Acquire, Record{`["acquire",1,"a","L",5]`, `["granted", 1, 6]`}},
+		{plain.Renew, Record{`["renew",2,"a","L",5]`, ""}},
+		{plain.Read, Record{`["read",3,"L","k"]`, "null"}},
+		{plain.Invalid, Record{`{"ops":"op"}`, ""}}, // not a record
+		{plain.Invalid, Record{"5", `{"a":[1]}`}},
 	} {
 		r, err := d.ReadRecord(&op)
 		if err != nil || op.Kind != want.kind || r != want.record {
@@ -70,7 +70,7 @@ func TestMalformedRecords(t *testing.T) {
 			if _, err := d.ReadResult(); err != nil {
 				t.Fatal(err)
 			}
-			_, err := d.ReadRecord(new(lease.Operation))
+			_, err := d.ReadRecord(new(plain.Operation))
 			if err == nil || err.Error() != want {
 				t.Errorf("%s: got error %v, want %s", format, err, want)
 			}

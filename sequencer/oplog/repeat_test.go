@@ -5,22 +5,22 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
 // repeatText returns a repeat at time 5 with a count of 3 and a step of 2.
 func repeatText(template string) string { return `["repeat",5,3,2,` + template + `]` }
 
 // repeatOf returns the decoded form of repeatText.
-func repeatOf(template lease.Operation) lease.Operation {
-	return lease.Operation{Kind: lease.Repeat, At: 5, Repeat: &lease.Repetition{Count: 3, Step: 2, Template: template}}
+func repeatOf(template plain.Operation) plain.Operation {
+	return plain.Operation{Kind: plain.Repeat, At: 5, Repeat: &plain.Repetition{Count: 3, Step: 2, Template: template}}
 }
 
 func TestR1_Templates(t *testing.T) {
-	for text, want := range map[string]lease.Operation{
-		`["acquire","job{i}","L{i%100}",60]`: {Kind: lease.Acquire, Client: "job{i}", Lock: "L{i%100}", TTL: 60},
-		`["status","job\u007bi}"]`:           {Kind: lease.Status, Client: "job{i}"},
-		`["write","{i}","{k}","{{i+2}}",9]`:  {Kind: lease.Write, Lock: "{i}", Key: "{k}", Value: "{{i+2}}", Token: 9},
+	for text, want := range map[string]plain.Operation{
+		`["acquire","job{i}","L{i%100}",60]`: {Kind: plain.Acquire, Client: "job{i}", Lock: "L{i%100}", TTL: 60},
+		`["status","job\u007bi}"]`:           {Kind: plain.Status, Client: "job{i}"},
+		`["write","{i}","{k}","{{i+2}}",9]`:  {Kind: plain.Write, Lock: "{i}", Key: "{k}", Value: "{{i+2}}", Token: 9},
 	} {
 		checkEntries(t, []entry{{repeatText(text), repeatOf(want)}})
 	}
@@ -55,19 +55,19 @@ func TestR3_InvalidRepeats(t *testing.T) {
 }
 
 func TestR3_TemplateMayBeInvalidOperation(t *testing.T) {
-	fails := func(code lease.Code) lease.Operation { return repeatOf(lease.Operation{Code: code}) }
+	fails := func(code plain.Code) plain.Operation { return repeatOf(plain.Operation{Code: code}) }
 	entries := []entry{
-		{repeatText(`["status"]`), fails(lease.InvalidArguments)},
-		{repeatText(`["status",""]`), fails(lease.InvalidArguments)},
-		{repeatText(`["status","\ud800{i%0}"]`), fails(lease.InvalidArguments)}, // invalid strings have no placeholders
-		{repeatText(`["status",["{i%0}"]]`), fails(lease.InvalidArguments)},     // inside a nested list
-		{repeatText(`["status",{"{i%0}":"{i%0}"}]`), fails(lease.InvalidArguments)},
-		{repeatText(`["acquire","c","l","{i}"]`), fails(lease.InvalidArguments)}, // still a string (R1)
-		{repeatText(`["acquire","c","l",60,"{i}"]`), fails(lease.InvalidArguments)},
-		{repeatText(`["acquire","c","l",0,null]`), fails(lease.InvalidArguments)},
-		{repeatText(`["acquire","c{i}","l",0]`), fails(lease.InvalidTTL)},
-		{repeatText(`["renew","c{i}","l",1` + strings.Repeat("0", 30) + `]`), fails(lease.InvalidTTL)},
-		{repeatText(`["write","l","k","v","{i+1}"]`), fails(lease.InvalidArguments)},
+		{repeatText(`["status"]`), fails(plain.InvalidArguments)},
+		{repeatText(`["status",""]`), fails(plain.InvalidArguments)},
+		{repeatText(`["status","\ud800{i%0}"]`), fails(plain.InvalidArguments)}, // invalid strings have no placeholders
+		{repeatText(`["status",["{i%0}"]]`), fails(plain.InvalidArguments)},     // inside a nested list
+		{repeatText(`["status",{"{i%0}":"{i%0}"}]`), fails(plain.InvalidArguments)},
+		{repeatText(`["acquire","c","l","{i}"]`), fails(plain.InvalidArguments)}, // still a string (R1)
+		{repeatText(`["acquire","c","l",60,"{i}"]`), fails(plain.InvalidArguments)},
+		{repeatText(`["acquire","c","l",0,null]`), fails(plain.InvalidArguments)},
+		{repeatText(`["acquire","c{i}","l",0]`), fails(plain.InvalidTTL)},
+		{repeatText(`["renew","c{i}","l",1` + strings.Repeat("0", 30) + `]`), fails(plain.InvalidTTL)},
+		{repeatText(`["write","l","k","v","{i+1}"]`), fails(plain.InvalidArguments)},
 	}
 	for _, name := range []string{`"nonsense"`, `""`, `"{i%0}"`, `"Acquire"`, `"tick"`} {
 		entries = append(entries, entry{repeatText(`[` + name + `,"c"]`), repeatOf(unknown)})
@@ -76,7 +76,7 @@ func TestR3_TemplateMayBeInvalidOperation(t *testing.T) {
 }
 
 func TestR3_MaxCount(t *testing.T) {
-	op := repeatOf(lease.Operation{Kind: lease.Status, Client: "c"})
-	op.Repeat.Count = lease.MaxRepeatCount
-	checkEntries(t, []entry{{fmt.Sprintf(`["repeat",5,%d,2,["status","c"]]`, lease.MaxRepeatCount), op}})
+	op := repeatOf(plain.Operation{Kind: plain.Status, Client: "c"})
+	op.Repeat.Count = plain.MaxRepeatCount
+	checkEntries(t, []entry{{fmt.Sprintf(`["repeat",5,%d,2,["status","c"]]`, plain.MaxRepeatCount), op}})
 }

@@ -8,41 +8,42 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
 // AppendResult appends r to buf as compact JSON, in the form that rule O defines. Equal results
 // produce equal bytes.
-func AppendResult(buf []byte, r *lease.Result) []byte {
+func AppendResult(buf []byte, r *plain.Result) []byte {
 	switch r.Outcome {
-	case lease.Granted, lease.Renewed, lease.Queued, lease.Deadlocked:
+	case plain.Granted, plain.Renewed, plain.Queued, plain.Deadlocked:
 		return appendDecision(buf, r)
-	case lease.Value:
+	case plain.Value:
 		if r.Value == "" {
 			return append(buf, "null"...)
 		}
 		return appendString(buf, r.Value)
-	case lease.Inspected:
+	case plain.Inspected:
 		return appendLock(buf, r)
-	case lease.Reported:
+	case plain.Reported:
 		return appendClient(buf, r)
-	case lease.Repeated:
+	case plain.Repeated:
 		return appendTally(buf, r)
 	}
 	return appendString(buf, r.Label())
 }
 
 // appendDecision appends the result of an acquire (D7) or a renew.
-func appendDecision(buf []byte, r *lease.Result) []byte {
+func appendDecision(buf []byte, r *plain.Result) []byte {
 	buf = append(buf, `["`...)
 	buf = append(buf, r.Label()...)
 	buf = append(buf, '"')
 	switch r.Outcome {
-	case lease.Granted, lease.Renewed:
+	case plain.Granted, plain.Renewed:
 		buf = append(buf, ',')
 		buf = appendInt(buf, r.Token)
 		buf = append(buf, ',')
 		buf = appendInt(buf, r.ExpiresAt)
-	case lease.Queued:
+	case plain.Queued:
 		buf = append(buf, ',')
 		buf = appendInt(buf, r.Position)
 	}
@@ -58,7 +59,7 @@ func appendDecision(buf []byte, r *lease.Result) []byte {
 }
 
 // appendLock appends the result of inspect.
-func appendLock(buf []byte, r *lease.Result) []byte {
+func appendLock(buf []byte, r *plain.Result) []byte {
 	client := func(e *lease.Entry) string { return e.Client.Name }
 	buf = append(buf, `{"holders":`...)
 	buf = appendEntries(buf, r.Leases, client)
@@ -68,7 +69,7 @@ func appendLock(buf []byte, r *lease.Result) []byte {
 }
 
 // appendClient appends the result of status.
-func appendClient(buf []byte, r *lease.Result) []byte {
+func appendClient(buf []byte, r *plain.Result) []byte {
 	buf = append(buf, `{"age":`...)
 	if r.Age == 0 {
 		buf = append(buf, "null"...)
@@ -112,7 +113,7 @@ func appendEntries(buf []byte, entries []lease.Entry, name func(*lease.Entry) st
 }
 
 // appendTally appends the result of a repeat, with its labels in sorted order (R2).
-func appendTally(buf []byte, r *lease.Result) []byte {
+func appendTally(buf []byte, r *plain.Result) []byte {
 	ops := 0
 	for _, count := range r.Tally {
 		ops += count

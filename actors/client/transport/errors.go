@@ -25,7 +25,7 @@ var (
 var sentinels = map[pb.Reason]error{
 	pb.Reason_REASON_INVALID_ARGUMENT:  ErrInvalidArgument,
 	pb.Reason_REASON_SESSION_NOT_FOUND: ErrSessionNotFound,
-	pb.Reason_REASON_STALE_TOKEN:       lease.StaleToken,
+	pb.Reason_REASON_STALE_TOKEN:       lease.ErrStaleToken,
 	pb.Reason_REASON_LEASE_NOT_FOUND:   ErrLeaseLost,
 	pb.Reason_REASON_UNAUTHENTICATED:   ErrPermissionDenied,
 	pb.Reason_REASON_PERMISSION_DENIED: ErrPermissionDenied,

@@ -12,10 +12,10 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
 	"github.com/leasekeeper/lkactor/actors/internal/reference"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/oplog"
+	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
 // Limits on a fuzzed log, because the model is slow.
@@ -100,11 +100,11 @@ func checkPlain(ctx context.Context, system *actor.ActorSystem, log []byte, want
 	var inline, onActors []string
 	m := machine.NewPlain()
 	for _, op := range ops {
-		var result lease.Result
+		var result plain.Result
 		m.Do(&op, &result)
 		inline = append(inline, string(oplog.AppendResult(nil, &result)))
 	}
-	read := func(buf []lease.Operation) (int, error) {
+	read := func(buf []plain.Operation) (int, error) {
 		if len(ops) == 0 {
 			return 0, io.EOF
 		}
@@ -112,7 +112,7 @@ func checkPlain(ctx context.Context, system *actor.ActorSystem, log []byte, want
 		ops = ops[n:]
 		return n, nil
 	}
-	write := func(results []lease.Result) error {
+	write := func(results []plain.Result) error {
 		for i := range results {
 			onActors = append(onActors, string(oplog.AppendResult(nil, &results[i])))
 		}
@@ -136,10 +136,10 @@ func compareResults(mode string, got, want []string) error {
 	return nil
 }
 
-func decode(log []byte) (ops []lease.Operation, err error) {
+func decode(log []byte) (ops []plain.Operation, err error) {
 	decoder := oplog.NewDecoder(bytes.NewReader(log), "log", oplog.Array)
 	for {
-		var buf [16]lease.Operation
+		var buf [16]plain.Operation
 		n, err := decoder.Read(buf[:])
 		if err == io.EOF {
 			return ops, nil

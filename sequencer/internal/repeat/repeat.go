@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
 // maxPlaceholderDigits is the maximum length of a number in a placeholder, including leading zeros
@@ -16,8 +17,8 @@ const maxPlaceholderDigits = 18
 
 // Runs returns an iterator over the operations of a repeat that starts at now (R4). Each operation
 // is overwritten by the next one.
-func Runs(r *lease.Repetition, now lease.Instant) iter.Seq[*lease.Operation] {
-	return func(yield func(*lease.Operation) bool) {
+func Runs(r *plain.Repetition, now lease.Instant) iter.Seq[*plain.Operation] {
+	return func(yield func(*plain.Operation) bool) {
 		op := r.Template
 		fields := [...]*string{&op.Client, &op.Lock, &op.Key, &op.Value}
 		var patterns [len(fields)]pattern

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
 func TestR1_Placeholders(t *testing.T) {
@@ -80,16 +81,16 @@ func TestR3_InvalidPlaceholders(t *testing.T) {
 }
 
 func TestR4_RunsSpanTheWholeRange(t *testing.T) {
-	template := lease.Operation{Kind: lease.Write, Lock: "L{i%2}", Key: "key", Value: "v{i+1}", Token: 4}
-	r := lease.Repetition{Count: 3, Step: lease.MaxMagnitude, Template: template}
-	var got []lease.Operation
+	template := plain.Operation{Kind: plain.Write, Lock: "L{i%2}", Key: "key", Value: "v{i+1}", Token: 4}
+	r := plain.Repetition{Count: 3, Step: lease.MaxMagnitude, Template: template}
+	var got []plain.Operation
 	for op := range Runs(&r, -lease.MaxMagnitude) {
 		got = append(got, *op)
 	}
-	want := []lease.Operation{
-		{Kind: lease.Write, At: -lease.MaxMagnitude, Lock: "L0", Key: "key", Value: "v1", Token: 4},
-		{Kind: lease.Write, At: 0, Lock: "L1", Key: "key", Value: "v2", Token: 4},
-		{Kind: lease.Write, At: lease.MaxMagnitude, Lock: "L0", Key: "key", Value: "v3", Token: 4},
+	want := []plain.Operation{
+		{Kind: plain.Write, At: -lease.MaxMagnitude, Lock: "L0", Key: "key", Value: "v1", Token: 4},
+		{Kind: plain.Write, At: 0, Lock: "L1", Key: "key", Value: "v2", Token: 4},
+		{Kind: plain.Write, At: lease.MaxMagnitude, Lock: "L0", Key: "key", Value: "v3", Token: 4},
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
 // A clockCheck finds the first operation in a log that has a timestamp in the past (O11).
@@ -15,7 +16,7 @@ type clockCheck struct {
 }
 
 // observe records the next operation of the log.
-func (c *clockCheck) observe(op *lease.Operation) {
+func (c *clockCheck) observe(op *plain.Operation) {
 	c.count++
 	if op.Untimed {
 		return
@@ -29,7 +30,7 @@ func (c *clockCheck) observe(op *lease.Operation) {
 		c.started = true
 	}
 	r := op.Repeat
-	if op.Kind == lease.Repeat && r.Fits(c.latest) && !r.Template.Untimed {
+	if op.Kind == plain.Repeat && r.Fits(c.latest) && !r.Template.Untimed {
 		c.latest += lease.Instant(r.Count-1) * lease.Instant(r.Step) // each iteration advances the clock (R4)
 	}
 }

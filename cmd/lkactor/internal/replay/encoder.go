@@ -4,8 +4,8 @@ import (
 	"bufio"
 	"io"
 
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/oplog"
+	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
 // resultBufferSize is the size of the output buffer of a resultEncoder.
@@ -26,7 +26,7 @@ func newResultEncoder(w io.Writer, format oplog.Format) *resultEncoder {
 }
 
 // Write writes results and flushes them to the underlying writer.
-func (e *resultEncoder) Write(results []lease.Result) error {
+func (e *resultEncoder) Write(results []plain.Result) error {
 	for i := range results {
 		buf := e.out.AvailableBuffer()
 		switch {

@@ -7,12 +7,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/oplog"
+	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
 func TestResultEncoderLayout(t *testing.T) {
-	results := []lease.Result{{Outcome: lease.Released}, {Outcome: lease.Value}, {Outcome: lease.Written}}
+	results := []plain.Result{{Outcome: plain.Released}, {Outcome: plain.Value}, {Outcome: plain.Written}}
 	for _, test := range []struct {
 		format  oplog.Format
 		results int
@@ -49,7 +49,7 @@ func TestResultEncoderReturnsWriteError(t *testing.T) {
 		r, w := io.Pipe()
 		r.CloseWithError(want)
 		e := newResultEncoder(w, oplog.Lines)
-		if err := e.Write([]lease.Result{{Outcome: lease.Value, Value: value}}); err != want {
+		if err := e.Write([]plain.Result{{Outcome: plain.Value, Value: value}}); err != want {
 			t.Errorf("Write returned %v, want %v", err, want)
 		}
 		if err := e.Close(); err != want {

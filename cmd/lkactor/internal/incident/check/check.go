@@ -11,8 +11,8 @@ import (
 	"strings"
 
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/oplog"
+	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
 // A comparison runs a plain log and compares the recorded results with those of the rules.
@@ -53,7 +53,7 @@ func Run(ctx context.Context, log, results *trace.Log) (*Report, error) {
 	}
 
 	for ctx.Err() == nil {
-		var op lease.Operation
+		var op plain.Operation
 		record, err := operations.ReadRecord(&op)
 		if err == io.EOF {
 			break
@@ -96,15 +96,15 @@ func Run(ctx context.Context, log, results *trace.Log) (*Report, error) {
 	return c.report.finish(), nil
 }
 
-func (c *comparison) compare(op *lease.Operation, recorded string, line Line) {
+func (c *comparison) compare(op *plain.Operation, recorded string, line Line) {
 	result := c.plain.Do(op)
-	if op.Kind == lease.Invalid {
+	if op.Kind == plain.Invalid {
 		// An invalid operation affects no lock or client.
 		op.Lock = ""
 		op.Client = ""
 	}
 	c.report.count(op.Kind.String(), op.Lock, op.Client)
-	if op.Kind == lease.Acquire && op.Lock != "" {
+	if op.Kind == plain.Acquire && op.Lock != "" {
 		c.report.contend(op.Lock, op.Client)
 	}
 
@@ -119,12 +119,12 @@ func (c *comparison) compare(op *lease.Operation, recorded string, line Line) {
 	}
 
 	scopes := []string{"lock " + op.Lock, "client " + op.Client}
-	if op.Kind == lease.Write || op.Kind == lease.Read {
+	if op.Kind == plain.Write || op.Kind == plain.Read {
 		scopes = []string{"store " + op.Lock}
 	}
 	lacksName := func(scope string) bool { return strings.HasSuffix(scope, " ") }
 	scopes = slices.DeleteFunc(scopes, lacksName)
-	spansLocks := op.Kind == lease.Status || op.Kind == lease.Repeat
+	spansLocks := op.Kind == plain.Status || op.Kind == plain.Repeat
 	follows := spansLocks && len(c.diverged) > 0
 	for _, scope := range scopes {
 		if c.diverged[scope] {
@@ -145,7 +145,7 @@ func (c *comparison) compare(op *lease.Operation, recorded string, line Line) {
 }
 
 // diagnose names the rule that a wrong result most likely breaks.
-func (c *comparison) diagnose(op *lease.Operation, want, got result) Finding {
+func (c *comparison) diagnose(op *plain.Operation, want, got result) Finding {
 	fault := func(kind Kind, rule, message string) Finding {
 		return Finding{Kind: kind, Rule: rule, Message: message}
 	}
@@ -163,7 +163,7 @@ func (c *comparison) diagnose(op *lease.Operation, want, got result) Finding {
 	case want.outcome == "ok" && got.outcome == stale:
 		return fault(WrongResult, "F1", "A valid write was rejected. "+
 			"A token is good for any number of writes until a higher one is used.")
-	case op.Kind == lease.Read:
+	case op.Kind == plain.Read:
 		return fault(WrongResult, "F2", "A read did not return the last accepted value.")
 	case want.outcome == notHolder && got.outcome == "renewed" && expired:
 		return fault(ExpiredUse, "T2", fmt.Sprintf("A lease was renewed although it had expired at %s.", end.At))
@@ -185,9 +185,9 @@ func (c *comparison) diagnose(op *lease.Operation, want, got result) Finding {
 			"even after the lock has been idle.")
 	case got.token > want.token:
 		return fault(WrongResult, "Q2", "A token was skipped, or an extra lease was granted.")
-	case got.expires != want.expires && op.Kind == lease.Renew:
+	case got.expires != want.expires && op.Kind == plain.Renew:
 		return fault(WrongResult, "L2", "A renewal must set the expiry to its own time plus the TTL.")
-	case got.expires > want.expires && op.Kind != lease.Acquire && grant != nil:
+	case got.expires > want.expires && op.Kind != plain.Acquire && grant != nil:
 		return fault(WrongResult, "T3", fmt.Sprintf("A lease started late, as if when the lock was next "+
 			"accessed. It must start when the lock became free, at %s.", grant.At))
 	case got.expires != want.expires:

@@ -7,6 +7,7 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/oplog"
+	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
 // A Plain runs the operations of a plain log. It is not safe for concurrent use.
@@ -15,8 +16,8 @@ type Plain struct {
 	machine *machine.Machine
 	ends    map[holder]*Event // how each client's latest lease or request on a lock ended
 
-	op     *lease.Operation // the current operation, or the current run of a repeat
-	repeat *lease.Operation // the repeat in progress, if any
+	op     *plain.Operation // the current operation, or the current run of a repeat
+	repeat *plain.Operation // the repeat in progress, if any
 	now    lease.Instant
 }
 
@@ -38,7 +39,7 @@ func NewPlain(emit func(*Event)) *Plain {
 }
 
 // Do runs op, emits its events and returns its result.
-func (p *Plain) Do(op *lease.Operation) (result lease.Result) {
+func (p *Plain) Do(op *plain.Operation) (result plain.Result) {
 	p.position = Position{Operation: p.position.Operation + 1}
 	p.machine.Do(op, &result)
 	return result
@@ -50,11 +51,11 @@ func (p *Plain) LastEnd(lock, client string) *Event { return p.ends[holder{lock,
 // Grant returns the event that granted the client's current lease on the lock, or nil.
 func (p *Plain) Grant(lock, client string) *Event { return p.lock(lock).holders[client] }
 
-func (p *Plain) begin(now lease.Instant, op *lease.Operation) {
+func (p *Plain) begin(now lease.Instant, op *plain.Operation) {
 	if p.repeat != nil {
 		p.position.Run++
 	}
-	if op.Kind == lease.Repeat {
+	if op.Kind == plain.Repeat {
 		p.repeat = op
 	}
 	p.op = op
@@ -62,8 +63,8 @@ func (p *Plain) begin(now lease.Instant, op *lease.Operation) {
 }
 
 // end emits an event for a result that changed no lease or queue.
-func (p *Plain) end(r *lease.Result) {
-	if r.Outcome == lease.Repeated {
+func (p *Plain) end(r *plain.Result) {
+	if r.Outcome == plain.Repeated {
 		p.op = p.repeat
 		p.position.Run = 0
 	}
@@ -72,16 +73,16 @@ func (p *Plain) end(r *lease.Result) {
 	e.Client = p.op.Client
 	e.Token = p.op.Token
 	switch {
-	case r.Outcome == lease.Written && p.op.Value == "":
+	case r.Outcome == plain.Written && p.op.Value == "":
 		p.wrote(e, "deleted "+escape.Quoted(p.op.Key))
-	case r.Outcome == lease.Written:
+	case r.Outcome == plain.Written:
 		p.wrote(e, fmt.Sprintf("set %s to %s", escape.Quoted(p.op.Key), escape.Quoted(p.op.Value)))
-	case r.Outcome == lease.Failed && r.Code == lease.StaleToken:
+	case r.Outcome == plain.Failed && r.Code == plain.StaleToken:
 		p.staleWrite(e, p.op.Key, 0)
-	case r.Outcome == lease.Failed:
+	case r.Outcome == plain.Failed:
 		e.Kind = Failed
 		e.Text = p.describeFailure(e, r.Code)
-	case p.op.Kind == lease.Acquire, p.op.Kind == lease.Renew, p.op.Kind == lease.Release:
+	case p.op.Kind == plain.Acquire, p.op.Kind == plain.Renew, p.op.Kind == plain.Release:
 		return
 	default:
 		e.Text = p.op.Kind.String()
@@ -99,18 +100,18 @@ func (p *Plain) end(r *lease.Result) {
 
 // InvalidReason returns why op, which has failed, was invalid. It returns "" if op was valid and
 // failed because of the state. The result is safe to print on one line.
-func InvalidReason(op *lease.Operation) string {
+func InvalidReason(op *plain.Operation) string {
 	switch op.Kind {
-	case lease.Invalid:
+	case plain.Invalid:
 		return Excerpt(op.Reason)
-	case lease.Repeat:
+	case plain.Repeat:
 		return "its last run would be later than 2^62 (R3)"
 	}
 	return ""
 }
 
 // describeFailure explains why the current operation was rejected.
-func (p *Plain) describeFailure(e *Event, code lease.Code) string {
+func (p *Plain) describeFailure(e *Event, code plain.Code) string {
 	if reason := InvalidReason(p.op); reason != "" {
 		return fmt.Sprintf("operation rejected (%v): %s", code, reason)
 	}
@@ -123,7 +124,7 @@ func (p *Plain) describeFailure(e *Event, code lease.Code) string {
 		reason = "it already holds the lock"
 	case l.waiters[e.Client] != nil:
 		reason = "it is waiting for the lock"
-	case code == lease.ClientBusy:
+	case code == plain.ClientBusy:
 		reason = "it is waiting for another lock"
 	case end != nil:
 		reason = fmt.Sprintf("at %s, %s", end.At, end.Text)

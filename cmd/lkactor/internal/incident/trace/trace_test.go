@@ -12,6 +12,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/oplog"
+	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
 // TestScripts runs the logs in testdata. The directive "run" prints text and "json" prints JSON.
@@ -77,9 +78,9 @@ func TestSummaryCountsDeadlocksNotVictims(t *testing.T) {
 
 // The events alone must be enough to reconstruct what inspect returns.
 func TestEventsMatchTheState(t *testing.T) {
-	kinds := []lease.Kind{lease.Acquire, lease.Acquire, lease.Acquire, lease.Renew, lease.Release}
+	kinds := []plain.Kind{plain.Acquire, plain.Acquire, plain.Acquire, plain.Renew, plain.Release}
 	for seed := range uint64(200) {
-		views := map[string]*lease.Result{"A": {}, "B": {}, "C": {}}
+		views := map[string]*plain.Result{"A": {}, "B": {}, "C": {}}
 		p := NewPlain(func(e *Event) {
 			v := views[e.Lock]
 			switch e.Kind {
@@ -95,7 +96,7 @@ func TestEventsMatchTheState(t *testing.T) {
 		now := lease.Instant(0)
 		for range 100 {
 			now += lease.Instant(rng.IntN(3))
-			op := lease.Operation{
+			op := plain.Operation{
 				Kind:   kinds[rng.IntN(len(kinds))],
 				At:     now,
 				Client: fmt.Sprint(rng.IntN(5)),
@@ -105,8 +106,8 @@ func TestEventsMatchTheState(t *testing.T) {
 			}
 			p.Do(&op)
 
-			result := p.Do(&lease.Operation{Kind: lease.Inspect, At: now, Lock: op.Lock})
-			views[op.Lock].Outcome = lease.Inspected
+			result := p.Do(&plain.Operation{Kind: plain.Inspect, At: now, Lock: op.Lock})
+			views[op.Lock].Outcome = plain.Inspected
 			got := oplog.AppendResult(nil, views[op.Lock])
 			want := oplog.AppendResult(nil, &result)
 			if !slices.Equal(got, want) {
@@ -116,7 +117,7 @@ func TestEventsMatchTheState(t *testing.T) {
 	}
 }
 
-func applyEvent(v *lease.Result, e *Event) {
+func applyEvent(v *plain.Result, e *Event) {
 	own := func(l lease.Entry) bool { return l.Client.Name == e.Client }
 	v.Leases = slices.DeleteFunc(v.Leases, own)
 	v.Queue = slices.DeleteFunc(v.Queue, own)

@@ -1,4 +1,6 @@
-package lease
+package plain
+
+import "github.com/leasekeeper/lkactor/lockactor/lease"
 
 // An Outcome is the shape of a [Result].
 type Outcome uint8
@@ -36,16 +38,16 @@ var labels = [...]string{
 // A Result is the result of a plain operation. Fields that its Outcome does not use are zero.
 type Result struct {
 	Outcome   Outcome
-	Code      Code     // Failed
-	Token     Token    // Granted, Renewed
-	ExpiresAt Instant  // Granted, Renewed
-	Position  int      // Queued: 1 is next in line (Q1)
-	Victims   []string // Granted, Queued, Deadlocked: the aborted clients, in order (D7)
-	Value     string   // Value: empty if the key has none
+	Code      Code          // Failed
+	Token     lease.Token   // Granted, Renewed
+	ExpiresAt lease.Instant // Granted, Renewed
+	Position  int           // Queued: 1 is next in line (Q1)
+	Victims   []string      // Granted, Queued, Deadlocked: the aborted clients, in order (D7)
+	Value     string        // Value: empty if the key has none
 
-	Leases []Entry // Inspected: in token order; Reported: in lock-name order
-	Queue  []Entry // Inspected: oldest first; Reported: the client's request, if any
-	Age    Age     // Reported: zero if the client is not registered (C3)
+	Leases []lease.Entry // Inspected: in token order; Reported: in lock-name order
+	Queue  []lease.Entry // Inspected: oldest first; Reported: the client's request, if any
+	Age    lease.Age     // Reported: zero if the client is not registered (C3)
 
 	Tally   map[string]int // Repeated: the number of runs by [Result.Label]
 	Aborted int            // Repeated: the number of victims in all runs

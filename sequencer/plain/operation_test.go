@@ -1,13 +1,17 @@
-package lease
+package plain
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+)
 
 func TestR3_Fits(t *testing.T) {
-	const limit = MaxMagnitude
+	const limit = lease.MaxMagnitude
 	for _, test := range []struct {
 		count int64
-		step  Duration
-		now   Instant
+		step  lease.Duration
+		now   lease.Instant
 		want  bool
 	}{
 		{1, limit, limit, true}, // a single run takes no step

@@ -1,13 +1,13 @@
-package lease_test
+package plain_test
 
 import (
 	"fmt"
 
-	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
 func ExampleOperation_WellFormed() {
-	op := lease.Operation{Kind: lease.Acquire, Client: "etl-a", Lock: "exports/daily"}
+	op := plain.Operation{Kind: plain.Acquire, Client: "etl-a", Lock: "exports/daily"}
 	fmt.Println(op.Kind, "without a TTL:", op.WellFormed())
 	op.TTL = 30
 	fmt.Println(op.Kind, "with a TTL:", op.WellFormed())

@@ -1,16 +1,8 @@
-package lease
+package plain
 
-import (
-	"errors"
-	"strings"
-)
+import "strings"
 
-// ErrOutcomeUnknown means that a write may have taken effect, or may still do so. The public
-// packages share it, so that one check covers the service and every store.
-var ErrOutcomeUnknown = errors.New("outcome unknown")
-
-// A Code is the reason why a plain operation failed. It implements error, so callers can match
-// it with errors.Is. Zero means no failure.
+// A Code is the reason why a plain operation failed. Zero means no failure.
 type Code uint8
 
 // The codes.
@@ -34,5 +26,5 @@ var failureTexts = [...]string{
 	StaleToken:       failurePrefix + "stale token",
 }
 
-// Error returns the text that follows "error: " in a result.
-func (c Code) Error() string { return strings.TrimPrefix(failureTexts[c], failurePrefix) }
+// String returns the text that follows "error: " in a result.
+func (c Code) String() string { return strings.TrimPrefix(failureTexts[c], failurePrefix) }

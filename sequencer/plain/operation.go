@@ -1,4 +1,6 @@
-package lease
+package plain
+
+import "github.com/leasekeeper/lkactor/lockactor/lease"
 
 // MaxTTLSeconds is the longest TTL in a plain log (O7).
 const MaxTTLSeconds = 86_400
@@ -43,15 +45,15 @@ func (k Kind) String() string { return kindNames[k] }
 // check them again. An operation that is built by hand must be [Operation.WellFormed].
 type Operation struct {
 	Kind Kind
-	Mode Mode // Acquire
+	Mode lease.Mode // Acquire
 
 	Code    Code   // Invalid: the error that the operation returns
 	Untimed bool   // Invalid: it has no valid name or timestamp, so it does not move the clock
 	Reason  string // Invalid: an explanation for people, which may quote the log
 
-	At    Instant  // the logged timestamp, which may be earlier than the clock
-	TTL   Duration // Acquire, Renew
-	Token Token    // Write
+	At    lease.Instant  // the logged timestamp, which may be earlier than the clock
+	TTL   lease.Duration // Acquire, Renew
+	Token lease.Token    // Write
 
 	// An Invalid operation keeps its Client and Lock if they could be decoded.
 	Client string // Acquire, Renew, Release, Status
@@ -66,19 +68,19 @@ type Operation struct {
 // apart.
 type Repetition struct {
 	Count int64
-	Step  Duration
+	Step  lease.Duration
 	// Template has no timestamp, and its strings may contain placeholders (R1). Expanding the
 	// placeholders never changes whether an operation is valid, so either all runs are [Invalid] or
 	// none is.
 	Template Operation
 }
 
-// Fits reports whether the last run of a repeat that starts at now is within [MaxMagnitude] (R3).
-func (r *Repetition) Fits(now Instant) bool {
+// Fits reports whether the last run of a repeat that starts at now is within [lease.MaxMagnitude] (R3).
+func (r *Repetition) Fits(now lease.Instant) bool {
 	if r.Count < 2 {
 		return true
 	}
-	remaining := uint64(MaxMagnitude - int64(now)) // up to 2^63, which overflows an int64
+	remaining := uint64(lease.MaxMagnitude - int64(now)) // up to 2^63, which overflows an int64
 	return uint64(r.Step) <= remaining/uint64(r.Count-1)
 }
 
@@ -86,7 +88,7 @@ func (r *Repetition) Fits(now Instant) bool {
 // and its numbers are in range. It does not examine the content of strings. Every decoded operation
 // is well formed, even an [Invalid] one.
 func (op *Operation) WellFormed() bool {
-	if op.At < -MaxMagnitude || op.At > MaxMagnitude {
+	if op.At < -lease.MaxMagnitude || op.At > lease.MaxMagnitude {
 		return false
 	}
 	if op.Untimed && op.Kind != Invalid {
@@ -99,7 +101,7 @@ func (op *Operation) WellFormed() bool {
 	case Acquire, Renew:
 		hasNames := op.Client != "" && op.Lock != ""
 		validTTL := op.TTL >= 1 && op.TTL <= MaxTTLSeconds
-		return hasNames && validTTL && op.Mode <= Shared
+		return hasNames && validTTL && op.Mode <= lease.Shared
 	case Release:
 		return op.Client != "" && op.Lock != ""
 	case Inspect:
@@ -108,7 +110,7 @@ func (op *Operation) WellFormed() bool {
 		return op.Client != ""
 	case Write:
 		hasStrings := op.Lock != "" && op.Key != "" && op.Value != ""
-		validToken := op.Token >= 1 && op.Token <= MaxMagnitude
+		validToken := op.Token >= 1 && op.Token <= lease.MaxMagnitude
 		return hasStrings && validToken
 	case Read:
 		return op.Lock != "" && op.Key != ""
@@ -120,7 +122,7 @@ func (op *Operation) WellFormed() bool {
 
 func (r *Repetition) wellFormed() bool {
 	validCount := r.Count >= 1 && r.Count <= MaxRepeatCount
-	validStep := r.Step >= 0 && r.Step <= MaxMagnitude
+	validStep := r.Step >= 0 && r.Step <= lease.MaxMagnitude
 	if !validCount || !validStep {
 		return false
 	}

@@ -1,0 +1,8 @@
+// Package plain defines the [Operation] and [Result] of a plain log: a list of timestamped
+// operations, without sessions, that "lkactor replay" runs. The package is plumbing, with no
+// compatibility promise.
+//
+// Package oplog reads and writes them as JSON, and package machine runs them. They are a package of
+// their own so that neither of those depends on the other. Rule numbers such as R3 refer to
+// docs/reference/rules.md.
+package plain
