@@ -10,11 +10,11 @@ import (
 	"go.opentelemetry.io/otel/metric/noop"
 
 	"github.com/leasekeeper/lkactor/actors"
-	"github.com/leasekeeper/lkactor/actors/internal/reference"
+	"github.com/leasekeeper/lkactor/actors/testutil/reference"
 )
 
 func TestRunPassesEveryCase(t *testing.T) {
-	cases, err := reference.Cases("internal/reference/testdata/cases")
+	cases, err := reference.Cases("testutil/reference/testdata/cases")
 	if err != nil {
 		t.Fatal(err)
 	}

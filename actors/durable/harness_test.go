@@ -32,7 +32,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/durable/internal/filetest"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/node"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/store"
-	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
+	"github.com/leasekeeper/lkactor/actors/testutil/randomlog"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/machine"

@@ -1,6 +1,6 @@
 package fence
 
-import "github.com/leasekeeper/lkactor/actors/internal/source"
+import "github.com/leasekeeper/lkactor/actors/fence/internal/source"
 
 // A Source is a local file or directory for the Publish method of package filefence or s3fence.
 // [NewSource] creates one. It is safe for concurrent use.

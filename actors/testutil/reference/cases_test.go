@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leasekeeper/lkactor/actors/internal/reference"
+	"github.com/leasekeeper/lkactor/actors/testutil/reference"
 )
 
 const casesDir = "testdata/cases"

@@ -1,9 +1,9 @@
 // Package conformance tests the engine against the reference model, both inline and on actors. It
-// contains only tests.
+// contains only tests. The package is plumbing, with no compatibility promise.
 //
 // The random logs are the same in every run. With the integration build tag, the tests run many
 // more logs and check that they reach every special case of the rules. To try more or different
 // ones:
 //
-//	go test ./actors/internal/conformance -scale 20 -seed 1000000
+//	go test ./actors/testutil/conformance -scale 20 -seed 1000000
 package conformance

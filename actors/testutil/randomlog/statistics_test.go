@@ -13,8 +13,8 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
-	"github.com/leasekeeper/lkactor/actors/internal/reference"
+	"github.com/leasekeeper/lkactor/actors/testutil/randomlog"
+	"github.com/leasekeeper/lkactor/actors/testutil/reference"
 )
 
 const logsPerProfile = 200

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leasekeeper/lkactor/actors/internal/reference"
+	"github.com/leasekeeper/lkactor/actors/testutil/reference"
 )
 
 // checkLast runs ops on a new Service and checks the last result.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/asynkron/protoactor-go/actor"
 
-	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
-	"github.com/leasekeeper/lkactor/actors/internal/reference"
+	"github.com/leasekeeper/lkactor/actors/testutil/randomlog"
+	"github.com/leasekeeper/lkactor/actors/testutil/reference"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/oplog"

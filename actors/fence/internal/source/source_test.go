@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leasekeeper/lkactor/actors/internal/source"
+	"github.com/leasekeeper/lkactor/actors/fence/internal/source"
 )
 
 func newSource(t *testing.T) (*source.Source, string) {

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
-	"github.com/leasekeeper/lkactor/actors/internal/reference"
+	"github.com/leasekeeper/lkactor/actors/testutil/randomlog"
+	"github.com/leasekeeper/lkactor/actors/testutil/reference"
 )
 
 func TestShrink(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/asynkron/protoactor-go/actor"
 
-	"github.com/leasekeeper/lkactor/actors/internal/randomlog"
+	"github.com/leasekeeper/lkactor/actors/testutil/randomlog"
 )
 
 var (
