@@ -1,15 +1,10 @@
 package filefence
 
 import (
-	"context"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"runtime"
-	"time"
-
-	"github.com/leasekeeper/lkactor/actors/fence"
 )
 
 // disk abstracts the file system, so that tests can simulate a crash at every step.
@@ -117,56 +112,6 @@ func replace(d disk, path, temp string, data []byte) error {
 		return err
 	}
 	return d.syncPath(filepath.Dir(path))
-}
-
-// Bounds of the polling interval for a lock file. The lock is polled because a blocking flock
-// cannot be canceled.
-const (
-	minPollInterval = time.Millisecond
-	maxPollInterval = 20 * time.Millisecond
-)
-
-// lockTimeout limits the wait for a lock file. A process normally holds the lock only for a few
-// renames and syncs, but a frozen process holds it indefinitely. The waiter must then give up: if
-// it broke the lock, the token check and the write would no longer be atomic (P2).
-const lockTimeout = 30 * time.Second
-
-// A lockFile is locked until it is closed or the process exits.
-type lockFile struct{ *os.File }
-
-// lock creates the file at path if necessary and locks it. It waits until ctx is done, and returns
-// fence.ErrConflict after lockTimeout.
-func lock(ctx context.Context, path string) (lockFile, error) {
-	deadline := time.Now().Add(lockTimeout)
-	for wait := minPollInterval; ; wait = min(2*wait, maxPollInterval) {
-		l, ok, err := tryLock(path)
-		if ok || err != nil {
-			return l, err
-		}
-		if time.Now().After(deadline) {
-			return lockFile{}, fmt.Errorf("%w: %s is still locked after %v; resume or kill the process that holds it "+
-				"(see lslocks or lsof), and try again", fence.ErrConflict, path, lockTimeout)
-		}
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
-			return lockFile{}, ctx.Err()
-		}
-	}
-}
-
-// tryLock is like lock but reports false instead of waiting.
-func tryLock(path string) (l lockFile, ok bool, err error) {
-	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o666)
-	if err != nil {
-		return lockFile{}, false, err
-	}
-	ok, err = flock(f)
-	if !ok || err != nil {
-		f.Close()
-		return lockFile{}, false, err
-	}
-	return lockFile{f}, true, nil
 }
 
 // makeDurable creates the directory at path and its parents below the root, and syncs them. It

@@ -151,7 +151,7 @@ func TestFrozenLockHolderBlocksSuccessor(t *testing.T) {
 		ctx, cancel = context.WithTimeout(t.Context(), 31*time.Second)
 		defer cancel()
 		err = p.File(ctx, "s", 72, "out", writeString("new"))
-		if !errors.Is(err, fence.ErrConflict) || !strings.Contains(err.Error(), frozen.Name()) {
+		if !errors.Is(err, fence.ErrConflict) || !strings.Contains(err.Error(), frozen.Path()) {
 			t.Errorf("got %v, want ErrConflict with the path of the lock file", err)
 		}
 	})

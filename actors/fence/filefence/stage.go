@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/gofrs/flock"
+
 	"github.com/leasekeeper/lkactor/actors/fence"
 )
 
@@ -15,7 +17,7 @@ import (
 // locked, so that other publishers can distinguish a slow job from a dead one.
 type stage struct {
 	dir   string
-	owner lockFile
+	owner *flock.Flock
 }
 
 // output returns the path of the staged file or directory.
