@@ -27,7 +27,7 @@ func TestLiveMatchesModel(t *testing.T) {
 	}
 	reached := map[string]int{}
 	checkLiveLogs(t, 50, func(log []*pb.Command) error {
-		engine := &recorder{machine: machine.NewLive()}
+		engine := &recorder{machine: newLive()}
 		model := reference.NewLive()
 		state := newEventState()
 		model.Reached = reached
@@ -83,6 +83,9 @@ type outcome struct {
 	events   []*pb.Event
 	revision uint64 // after the command
 }
+
+// newLive returns a live machine in which a late read of an actor's response gives nonsense.
+func newLive() *machine.Machine { return machinetest.SpoilResponses(machine.NewLive()) }
 
 // recorder pairs a machine's responses with its events.
 type recorder struct {

@@ -26,7 +26,7 @@ func TestN11_ExactlyTheDeadlocksAreBroken(t *testing.T) {
 			sizes:   map[string]uint32{},
 		}
 		var err error
-		m := machine.NewLive()
+		m := newLive()
 		m.Observe(machine.Observer{Event: func(e *lease.Event) {
 			if e.Type == lease.EventDeadlock {
 				victims++

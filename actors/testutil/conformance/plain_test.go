@@ -14,6 +14,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/testutil/reference"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
+	"github.com/leasekeeper/lkactor/sequencer/machine/machinetest"
 	"github.com/leasekeeper/lkactor/sequencer/oplog"
 	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
@@ -98,7 +99,7 @@ func checkPlain(ctx context.Context, system *actor.ActorSystem, log []byte, want
 		return err
 	}
 	var inline, onActors []string
-	m := machine.NewPlain()
+	m := machinetest.SpoilResponses(machine.NewPlain())
 	for _, op := range ops {
 		var result plain.Result
 		m.Do(&op, &result)

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/leasekeeper/lkactor/actors/testutil/randomlog"
-	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -170,7 +169,7 @@ func randomSet(rng *rand.Rand, size int) (claims []*pb.Claim) {
 // A driver sends requests to a machine without advancing its clock.
 type driver struct{ recorder }
 
-func newDriver() *driver { return &driver{recorder{machine: machine.NewLive()}} }
+func newDriver() *driver { return &driver{recorder{machine: newLive()}} }
 
 func (d *driver) do(user string, op proto.Message) *pb.Response {
 	return d.apply(randomlog.Command(0, user, op)).response

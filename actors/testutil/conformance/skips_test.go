@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/leasekeeper/lkactor/lockactor/record"
-	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/machine/machinetest"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -19,7 +18,7 @@ func TestN13_N14_OldOrFinishedWorkIsNeverGranted(t *testing.T) {
 	skipped := map[pb.Cause]int{}
 	versions, values := 0, 0
 	checkLiveLogs(t, 35, func(log []*pb.Command) error {
-		m := machine.NewLive()
+		m := newLive()
 		granted := map[string]int64{}
 		done := map[work]bool{} // no log is long enough for a lock to forget a value
 		for i, cmd := range log {

@@ -53,12 +53,12 @@ func TestSnapshotInSteps(t *testing.T) {
 // commands again. checkRestores returns the largest number of steps that a snapshot took.
 func checkRestores(log []*pb.Command, from int) (maxSteps int, err error) {
 	var want []outcome
-	original := &recorder{machine: machine.NewLive()}
+	original := &recorder{machine: newLive()}
 	for _, cmd := range log {
 		want = append(want, original.apply(cmd))
 	}
 
-	current := &recorder{machine: machine.NewLive()}
+	current := &recorder{machine: newLive()}
 	next := 0
 	run := func(n int) {
 		end := min(next+n, len(log))
