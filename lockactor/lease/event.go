@@ -30,16 +30,16 @@ type Cause uint8
 
 // The causes.
 const (
-	CauseExpired        Cause = iota + 1 // T2, N4
-	CauseReleased                        // L4, L5, N7
-	CauseCanceled                        // N5, N6
-	CauseRevoked                         // N9
-	CauseDeadlockVictim                  // D5, N8
-	CauseSessionExpired                  // N3
-	CauseSessionClosed                   // N3
-	CauseReplaced                        // N13
-	CauseDone                            // N14
-	CauseMoved                           // N15
+	CauseExpired        Cause = iota + 1 // it reached its own deadline
+	CauseReleased                        // its client released it
+	CauseCanceled                        // its client canceled the acquire, or sent a newer one
+	CauseRevoked                         // an admin revoked it
+	CauseDeadlockVictim                  // its client was aborted to break a deadlock
+	CauseSessionExpired                  // its session was not kept alive
+	CauseSessionClosed                   // its client closed the session
+	CauseReplaced                        // a higher version was queued or recorded (N13)
+	CauseDone                            // the work has already succeeded for its value (N14)
+	CauseMoved                           // its set goes on waiting in another queue (N15)
 )
 
 var causeNames = [...]string{
@@ -81,8 +81,20 @@ func (e *Event) IsExpiry() bool {
 	return e.Type == EventLeaseEnded && (e.Cause == CauseExpired || e.Cause == CauseSessionExpired)
 }
 
-// IsResize reports whether e stores or removes the size of a pool.
-func (e *Event) IsResize() bool { return e.Type == EventSizeSet || e.Type == EventSizeRemoved }
+// ResizeEvent returns the event by which a user gives a lock a size, or removes it if size is nil.
+// The limit is the one that the lock's jobs name.
+func ResizeEvent(at Instant, lock string, limit uint32, size *Size, user string) Event {
+	e := Event{
+		Type:   EventSizeSet,
+		At:     at,
+		Entry:  Entry{Lock: lock, Options: Options{Limit: limit}},
+		Detail: &EventDetail{User: user, Size: size},
+	}
+	if size == nil {
+		e.Type = EventSizeRemoved
+	}
+	return e
+}
 
 // EventDetail holds the rarely used fields of an [Event].
 type EventDetail struct {

@@ -10,14 +10,15 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor"
 	"github.com/leasekeeper/lkactor/lockactor/cell"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
 // A Machine is the state machine of a lock service. It runs either plain operations or live
 // commands, never both (E1). It is not safe for concurrent use.
 type Machine struct {
 	now     lease.Instant
-	lastAge lease.Age   // C2
-	floor   lease.Token // E4
+	lastAge lease.Age   // of the client that registered last
+	floor   lease.Token // the token counter of every lock that has no record (E4)
 	live    *liveState  // nil in a plain machine
 
 	locks   table[lockRecord]   // by name
@@ -88,8 +89,8 @@ type Observer struct {
 	Refused func(oldest *lease.Entry)
 	// Begin and End enclose each plain operation, including the expiries that it triggers. The runs
 	// of a repeat are nested inside the repeat.
-	Begin func(now lease.Instant, op *lease.Operation)
-	End   func(*lease.Result)
+	Begin func(now lease.Instant, op *plain.Operation)
+	End   func(*plain.Result)
 }
 
 // newMachine returns an empty machine whose actors run inline.
@@ -130,7 +131,7 @@ type Stats struct {
 	Applied         uint64      // commands applied since the log began
 	Revision        uint64      // of the newest event (A4)
 	SessionsOpened  uint64      // since the log began
-	TokenFloor      lease.Token // E4
+	TokenFloor      lease.Token // the token counter of every lock that has no record (E4)
 	ConfiguredFloor lease.Token // the highest floor from a setting or a restore (E4)
 	PausedPools     int         // locks whose stored size is 0 (N16)
 	ClusterVersion  uint32      // the version of the rules in force
@@ -192,7 +193,8 @@ func (m *Machine) addClient(key string, info *lease.ClientInfo) *clientRecord {
 	return c
 }
 
-// lockChanged forwards the events of one command to the graph, the clients and the observer.
+// lockChanged forwards the events of one command to the graph, the clients and the observer. It
+// must send no command to a lock, because that would overwrite the events.
 func (m *Machine) lockChanged(l *lockRecord, events []lease.Event) {
 	m.updateGraph(l, events)
 	for i := range events {
