@@ -7,8 +7,8 @@ import (
 )
 
 // A queue keeps the lowest limit ahead of each waiter. Requests without a limit are queued with
-// these two values, which lie below and above all others, so that a stored size can replace the
-// others without touching the queue (N16).
+// these two values, which lie below and above every real limit. A stored size can thus replace the
+// real limits without touching the queue (N16).
 const (
 	exclusive = 0
 	unlimited = math.MaxUint32
@@ -43,7 +43,7 @@ func (l *lockNode) needFor(limit uint32) uint32 {
 func (c *clientNode) need() uint32 {
 	l := c.waitsFor
 	if l.isHeldExclusively() {
-		return 1 // and the queue need not build its index
+		return 1 // needFor would agree, but LowestLimit may have to build an index
 	}
 	return l.needFor(l.queue.LowestLimit(&c.link))
 }

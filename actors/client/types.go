@@ -38,7 +38,9 @@ type WaitChain = pb.GetWaitChainResponse
 type AcquireResponse = pb.AcquireResponse
 
 // A ResizeResult describes a pool after its size has changed. PreviousSize is nil if it had none.
-// Limit is the limit that its jobs name; with a larger size, they get slots from that number up.
+// Limit is the limit that its jobs ask for; with a larger size, they also get slots from that
+// number up. HolderCount and WaiterCount count its jobs, and VictimCount those that were aborted
+// because the change left them in a deadlock.
 type ResizeResult = pb.ResizeResponse
 
 // A Mode determines which leases can hold a lock at the same time.

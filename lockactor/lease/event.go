@@ -19,7 +19,8 @@ const (
 	EventClientEnded                         // a session ended (N3) or a victim was unregistered (D5)
 )
 
-// The event types for the size of a pool (N16). The numbers in between occur only in the history.
+// The event types for the size of a pool (N16). The numbers 13 to 19 belong to events that
+// occur only in the history.
 const (
 	EventSizeSet     EventType = iota + 20 // a user stored a size
 	EventSizeRemoved                       // a user removed the size
@@ -99,7 +100,7 @@ func ResizeEvent(at Instant, lock string, limit uint32, size *Size, user string)
 // EventDetail holds the rarely used fields of an [Event].
 type EventDetail struct {
 	Deadlock *Deadlock // for EventDeadlock
-	User     string    // who has revoked, resized or sent the rejected write
+	User     string    // the sender of a revocation, a resize or a rejected write
 	Size     *Size     // for EventSizeSet
 	Key      string    // for EventWriteRejected
 	Accepted Token     // for EventWriteRejected: the highest token that the store has accepted

@@ -81,8 +81,8 @@ func (m *Machine) breakCycles(c *clientRecord) (aborted []string) {
 	return m.abortVictims(trigger{requester: c})
 }
 
-// abortVictims aborts clients until t is the cause of no deadlock. It returns their names in abort
-// order.
+// abortVictims aborts clients until no deadlock that t has caused remains. It returns their names
+// in abort order.
 //
 // One search is linear in what is reachable from t, and usually finds all victims. An abort that
 // raises a need, or lets a waiter join a lock's holders, requires another. In the worst case, the

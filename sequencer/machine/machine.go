@@ -84,8 +84,8 @@ type Observer struct {
 	// Dropped is called when a live machine drops the record of an idle lock (E4).
 	Dropped func(lock string)
 	// Refused is called when a live machine answers a new acquire with LOCKED, which changes no lock
-	// and so has no event. oldest is the lock's oldest lease, or nil during a minimum hold or a
-	// pause.
+	// and so has no event. oldest is the lock's oldest lease, or nil if a minimum hold or a pause has
+	// caused the refusal.
 	Refused func(oldest *lease.Entry)
 	// Begin and End enclose each plain operation, including the expiries that it triggers. The runs
 	// of a repeat are nested inside the repeat.

@@ -276,7 +276,7 @@ func (m *Machine) refuse(c *clientRecord, l *lockRecord) {
 	if m.commandClient(c, &clientactor.Refuse{Lock: l.name}) == clientactor.Abandoned {
 		m.live.sets.abandoned = append(m.live.sets.abandoned, abandonedSet{session: c})
 	}
-	m.reportRefusal(l)
+	m.reportRefusal(c, l)
 }
 
 // isBusy reports whether a plain client may not acquire a lock (C1).

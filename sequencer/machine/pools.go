@@ -15,7 +15,7 @@ const maxSizes = 10_000
 //
 // A lower size can leave sessions in a deadlock, and resize then aborts victims as an acquire
 // would. Refusing such a change would be gentler, but could also refuse the end of a pause, during
-// which jobs form cycles that are no deadlocks yet.
+// which jobs form cycles that are not yet deadlocks.
 func (m *Machine) resize(req *pb.ResizeRequest) *pb.Response {
 	if err := m.checkResize(req); err != nil {
 		return err.Response()

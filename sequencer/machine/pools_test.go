@@ -168,7 +168,7 @@ func TestN16_IdlePoolKeepsItsSize(t *testing.T) {
 	}
 }
 
-func TestN16_RefusalDuringAPauseIsNotChargedToAHolder(t *testing.T) {
+func TestN16_RefusalByAPauseIsNotChargedToAHolder(t *testing.T) {
 	f := machinetest.NewFleet(t)
 	var charged []bool
 	f.Observe(machine.Observer{Refused: func(oldest *lease.Entry) { charged = append(charged, oldest != nil) }})
@@ -177,7 +177,8 @@ func TestN16_RefusalDuringAPauseIsNotChargedToAHolder(t *testing.T) {
 		f.Resize("pool", size)
 		f.Request(&pb.AcquireRequest{SessionId: "job", Lock: "pool", Mode: pb.Mode_MODE_SHARED, Limit: 4, NoWait: true})
 	}
-	if fmt.Sprint(charged) != "[true false]" {
-		t.Errorf("got %v, want only the first refusal to be charged", charged)
+	f.Request(&pb.AcquireRequest{SessionId: "maintenance", Lock: "pool", NoWait: true})
+	if fmt.Sprint(charged) != "[true false true]" {
+		t.Errorf("got %v, want all refusals to be charged except that of the paused request", charged)
 	}
 }

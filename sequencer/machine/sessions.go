@@ -3,6 +3,7 @@ package machine
 import (
 	"cmp"
 	"maps"
+	"slices"
 
 	"github.com/leasekeeper/lkactor/clientactor"
 	"github.com/leasekeeper/lkactor/lockactor"
@@ -168,12 +169,15 @@ func claimsFromProto(req *pb.AcquireRequest) []lease.Claim {
 	return claims
 }
 
-func (m *Machine) reportRefusal(l *lockRecord) {
+// reportRefusal tells the observer which lease, if any, has made l refuse the last acquire of c.
+func (m *Machine) reportRefusal(c *clientRecord, l *lockRecord) {
 	if m.observer.Refused == nil {
 		return
 	}
+	isPaused := func(claim lease.Claim) bool { return claim.Lock == l.name && l.Size.Pauses(&claim.Options) }
 	var oldest *lease.Entry
-	if l.Holders > 0 && !l.Size.Paused() { // a pause must not make a holder look hung
+	// A refusal that a pause has caused must not make a holder look hung.
+	if l.Holders > 0 && !slices.ContainsFunc(c.Session.Last.Claims, isPaused) {
 		oldest = &m.describeLock(l, lockactor.Describe{MaxHolders: 1}).Holders[0]
 	}
 	m.observer.Refused(oldest)

@@ -127,11 +127,12 @@ func (v *view) blockedBy(root machine.SessionInfo) (blocked []*pb.GetSessionResp
 				continue
 			}
 			seen[l.Name] = true
+			if v.isQueuePaused(l) {
+				page.Bytes += lockQueryBytes
+				continue // it waits for an admin, and not for the holder
+			}
 			// One more than fits on the page is needed, because root may be among them.
 			d := v.describe(l, lockactor.Describe{MaxWaiters: wire.MaxPageItems - len(page.Items) + 1})
-			if l.Size.Pauses(&d.Waiters[0].Options) {
-				continue // the queue waits for an admin, and not for the holder
-			}
 			for i := range l.Waiters {
 				if page.Full() {
 					return page.Items, true

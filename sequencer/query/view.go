@@ -40,6 +40,11 @@ func (v *view) describe(l machine.LockInfo, query lockactor.Describe) *lockactor
 	return v.state.Describe(l.Name, query)
 }
 
+// isQueuePaused reports whether a pause holds up the first waiter of a contended lock.
+func (v *view) isQueuePaused(l machine.LockInfo) bool {
+	return l.Size.Paused() && l.Size.Pauses(&v.describe(l, lockactor.Describe{MaxWaiters: 1}).Waiters[0].Options)
+}
+
 // mayHaveCircular reports whether a lock can have circular holders: its first waiter must not need
 // all of them to leave (N11). The description must include that waiter.
 func mayHaveCircular(l machine.LockInfo, d *lockactor.Description) bool {
