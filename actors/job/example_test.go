@@ -21,8 +21,12 @@ func ExampleRun() {
 	defer engine.Stop(context.Background())
 
 	task := job.Task{
-		Name:  "etl-a",
-		Locks: []client.Claim{client.Lock("exports/daily")},
+		Name: "etl-a",
+		Locks: []client.Claim{
+			client.Lock("exports/daily"),                  // the job writes this,
+			client.Lock("tables/orders", client.Shared()), // reads this,
+			client.Lock("db/pool", client.Limit(8)),       // and needs one of eight connections
+		},
 		Func: func(ctx context.Context, g *client.Group) error {
 			log.Println("exporting with token", g.Lease("exports/daily").Token())
 			return nil
