@@ -7,7 +7,7 @@
 //
 //	fence/sqlfence    PostgreSQL, SQLite, MySQL and MariaDB over database/sql
 //	fence/filefence   files and directories on a local POSIX file system
-//	fence/s3fence     files and directories in an S3-compatible object store
+//	fence/s3fence     files and directories in an S3-compatible object store (experimental)
 //	fence/fencetest   conformance tests for Store implementations
 //
 // A store decides by the token alone. It consults neither the lock service nor a clock, and it

@@ -1,5 +1,7 @@
 // Package s3fence publishes files and directories to an S3-compatible store under a fencing token.
 //
+// The package is experimental: it is tested on MinIO, and has not yet run against Amazon S3.
+//
 // A destination is a key prefix with this layout:
 //
 //	manifest.json               the scope, token and path of the current version
@@ -21,5 +23,5 @@
 // Every upload carries a checksum, which buckets with Object Lock require.
 //
 // The store must offer strongly consistent reads and listings, and atomic If-Match and
-// If-None-Match on PUT. The package is tested on MinIO. It has not been tested on Amazon S3.
+// If-None-Match on PUT.
 package s3fence
