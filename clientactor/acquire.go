@@ -10,7 +10,8 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// This file tracks a session's last acquire (N5, N6, N15).
+// This file tracks a session's last acquire. The network may repeat or delay a request, and
+// remembering the last one is what tells a retry from a new or a stale request (N5, N6).
 
 func (c *ClientState) acquire(req *Acquire) (Verdict, error) {
 	if c.session == nil {

@@ -1,5 +1,5 @@
 // Package clientactor implements one client of a plain log, or one session: what it holds and
-// awaits, its deadline, and its last acquire (rules C1, N2, N5, N6 and N15). The package is
+// awaits, its deadline, and its last acquire. The package is
 // plumbing, with no compatibility promise.
 //
 // [ClientState] is a deterministic state machine. It decides whether an acquire is new, a retry or

@@ -8,6 +8,9 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
+// This file describes the cycle of a victim, for its error and for the operator. That is a separate
+// search, because choosing victims needs no paths.
+
 // maxMembers is the maximum length of [lease.Deadlock.Members].
 const maxMembers = 100
 

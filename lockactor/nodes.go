@@ -10,6 +10,9 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/queue"
 )
 
+// This file has the data structures of a lock. One node serves a request from its arrival to the
+// end of its lease, and is then reused, so that a steady load allocates nothing.
+
 // A node is a lease or request in one of a lock's lists.
 type node struct {
 	lease.Entry

@@ -9,6 +9,9 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
+// This file copies a lock's state out, for queries and snapshots, and loads it back in. Locks move
+// between actors, because only those in use have one.
+
 func (l *Lock) inUse() bool { return l.holders.Len() > 0 || l.queue.Len() > 0 || l.minHold != nil }
 
 func (l *Lock) summary() Summary {

@@ -17,6 +17,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file has what the sequencer does besides serving requests: starting, stopping, installing
+// another state, and gaining or losing leadership.
+
 // newActor connects the actor's parts. Those that act on other goroutines do so by sending it a
 // message.
 func newActor(h *Handle) *sequencerActor {

@@ -23,7 +23,7 @@ const (
 	maxListings = 32
 )
 
-// Replay runs a plain operation log against a fresh lock service (rule O). The service runs on
+// Replay runs a plain operation log against a fresh lock service. The service runs on
 // actors in system, or without actors if system is nil. The results are the same.
 //
 // Like an io.Reader, read fills a slice with operations and returns io.EOF at the end;

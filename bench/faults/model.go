@@ -62,7 +62,7 @@ type operation struct {
 // step reports whether op can happen in state s, and returns the next state.
 func (op operation) step(s state) (ok bool, next state) {
 	switch op.kind {
-	case opGrant: // L1, Q2
+	case opGrant:
 		ok = !s.held && op.token > s.token
 		s.token = op.token
 		s.held = true
@@ -80,9 +80,9 @@ func (op operation) step(s state) (ok bool, next state) {
 		ok = isNewGrant || isKnownGrant
 		s.token = op.token
 		s.orphaned = op.held
-	case opRead: // F2
+	case opRead:
 		ok = op.value == s.value
-	case opStaleWrite: // F1
+	case opStaleWrite:
 		ok = op.token < s.accepted
 	case opWrite, opUnknownWrite:
 		if op.token < s.accepted {

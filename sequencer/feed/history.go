@@ -14,6 +14,10 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file makes the events of the history. They have more than those of Watch, such as the start
+// of a wait and the outcome of a failed request, so that a file can be read without running the
+// rules.
+
 // markInterval is how often the history says that it is complete, as long as there are commands.
 const markInterval = lease.Instant(time.Minute)
 

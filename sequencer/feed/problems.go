@@ -11,6 +11,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file keeps the recent deadlocks, expiries, revocations and rejected writes for the console.
+// Each kind has its own buffer, because a busy server overwrites the log of events within a second.
+
 // These limits apply to each kind of problem.
 const (
 	maxProblems     = 1000

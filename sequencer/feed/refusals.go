@@ -11,6 +11,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file tracks the leases that have made other jobs give up. A cron job that hangs has no
+// waiters, because its later runs do not queue, so no wait chain would lead to it.
+
 // maxExaminedRefusers limits the work of one ListProblems call.
 const maxExaminedRefusers = wire.MaxPageBytes / wire.ExaminedItemBytes
 

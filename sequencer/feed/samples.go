@@ -9,6 +9,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file counts the grants and waits of the last few minutes, so that the console can draw its
+// charts without a metrics server.
+
 // SamplePeriod is the time that one sample covers.
 const SamplePeriod = 5 * time.Second
 

@@ -10,6 +10,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file keeps the latest leases and waits of each lock, so that the console can show whether
+// the current hold is unusually long.
+
 const (
 	maxTimelineIntervals = 32
 	maxTimelineBytes     = 4 << 10

@@ -10,6 +10,10 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/internal/wire"
 )
 
+// This file keeps the wait-for graph current and breaks deadlocks. The deadlock actor only names
+// the victims. The machine aborts them, because that changes locks and sessions, which the graph
+// cannot reach.
+
 const (
 	// A live engine truncates a deadlock's cycle once it reaches maxCycleEdges edges or exceeds
 	// maxCycleBytes, because it retains the cycle and sends it to the victim.

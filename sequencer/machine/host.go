@@ -6,6 +6,10 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor"
 )
 
+// This file decides where the actors run. The rules only see the interface Actor, so the same code
+// runs on Proto.Actor actors in an engine, and as function calls in tests, restores and inline
+// replays.
+
 // These limit the idle actors that are kept for reuse. Lock actors and client actors are counted
 // separately. Reuse matters because spawning an actor costs several times as much as an acquire. A
 // plain machine keeps more, because a replay does not need to release memory after a burst.

@@ -10,6 +10,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
+// This file is the entry point for the commands of a live engine. Every member applies the same
+// commands, so nothing here may depend on a local setting, clock or map order.
+
 // liveState is the part of a Machine that plain logs do not need.
 type liveState struct {
 	version  uint32     // the cluster version in force

@@ -12,6 +12,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file builds the response to an acquire from the current state, and not from what the command
+// did. The first response, a retry and a parked poll can therefore share it.
+
 // viewAt returns a converter for the response to a request with the given timestamp.
 func (m *Machine) viewAt(at lease.Instant) wire.View {
 	return wire.View{At: at, Now: m.now, Sessions: m.Reader()}

@@ -16,6 +16,10 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
+// This file turns a snapshot back into a machine. It trusts nothing: a snapshot may come from a
+// damaged backup, and state that breaks the rules would otherwise grant a lock twice, or stop the
+// engine at some later command.
+
 // Restore returns a live machine with the state of a snapshot. It calls next once per record and
 // does not read past the last one. It returns an error if the snapshot is truncated, inconsistent
 // or from a newer cluster version.

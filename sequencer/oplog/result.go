@@ -11,8 +11,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
-// AppendResult appends r to buf as compact JSON, in the form that rule O defines. Equal results
-// produce equal bytes.
+// AppendResult appends r to buf as compact JSON, in the form that section O of the rules defines.
+// Equal results produce equal bytes.
 func AppendResult(buf []byte, r *plain.Result) []byte {
 	switch r.Outcome {
 	case plain.Granted, plain.Renewed, plain.Queued, plain.Deadlocked:

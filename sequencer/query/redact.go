@@ -10,6 +10,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file decides what a user may see. Users of one prefix must be able to find what blocks their
+// jobs, without learning the names of other teams' locks.
+
 // sees reports whether the view's user may see a lock or, if lock is empty, everything.
 func (v *view) sees(lock string) bool { return v.user.Has(access.RoleViewer, lock) }
 

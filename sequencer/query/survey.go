@@ -15,6 +15,11 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file finds the root blockers for GetStats: the sessions, minimum holds and pauses at the
+// ends of the wait chains, ranked by the longest wait behind them. The sequencer serves nothing
+// else in the meantime, so the survey examines a bounded part of the state, beginning with the
+// oldest waits.
+
 // maxSurveyed limits the locks and holders that GetStats examines, and so the time for which it
 // delays other requests.
 const maxSurveyed = wire.MaxPageBytes / wire.ExaminedItemBytes

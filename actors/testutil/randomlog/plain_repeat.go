@@ -85,7 +85,7 @@ func (g *plainGen) invalidRepeat() {
 	g.emit("repeat", args...)
 }
 
-// maxInstant is the limit of O9.
+// maxInstant is the latest time in a plain log (O9).
 const maxInstant = 1 << 62
 
 var badCounts = []raw{

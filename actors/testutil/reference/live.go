@@ -94,7 +94,7 @@ type claim struct {
 	revoked    bool
 }
 
-func (c *claim) expiry() time.Duration { return min(c.deadline, c.session.deadline) } // N4
+func (c *claim) expiry() time.Duration { return min(c.deadline, c.session.deadline) }
 
 // NewLive returns an empty Live at time 0.
 func NewLive() *Live {
@@ -173,7 +173,8 @@ func (m *Live) advance(to time.Duration) {
 	m.now = max(m.now, to)
 }
 
-// expire ends everything that is due now, in the order of N3.
+// expire ends everything that is due now: first requests, then leases, and then the queues advance
+// (N3).
 func (m *Live) expire() {
 	ending := func(s *session) bool { return s.deadline == m.now }
 	expiring := func(c *claim) bool { return c.expiry() == m.now }

@@ -47,7 +47,7 @@ func (m *Live) rememberLimit(c *claim) {
 	}
 }
 
-// resize implements N16.
+// resize stores or removes a size, and aborts the victims of any deadlock that this causes (N16).
 func (m *Live) resize(user string, req *pb.ResizeRequest) *pb.Response {
 	lock := req.Lock
 	previous := m.size(lock)

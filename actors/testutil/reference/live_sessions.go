@@ -8,7 +8,7 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// openSession implements N1.
+// openSession starts a session with the next age (N1).
 func (m *Live) openSession(id, user string, req *pb.OpenSessionRequest) *pb.Response {
 	m.lastAge++
 	ttl := cmp.Or(req.Ttl.AsDuration(), 15*time.Second)
@@ -22,7 +22,7 @@ func (m *Live) openSession(id, user string, req *pb.OpenSessionRequest) *pb.Resp
 	return &pb.Response{Result: &pb.Response_OpenSession{OpenSession: &pb.OpenSessionResponse{SessionId: id}}}
 }
 
-// keepAlive implements N2.
+// keepAlive extends a session, and reports its leases and last acquire (N2).
 func (m *Live) keepAlive(s *session, req *pb.KeepAliveRequest) *pb.Response {
 	ttl := req.Ttl.AsDuration()
 	m.note("N2 TTL raised", ttl > s.ttl)
@@ -36,7 +36,7 @@ func (m *Live) keepAlive(s *session, req *pb.KeepAliveRequest) *pb.Response {
 	return &pb.Response{Result: &pb.Response_KeepAlive{KeepAlive: resp}}
 }
 
-// closeSession implements N3.
+// closeSession ends a session. It also succeeds if the session has already ended (N3).
 func (m *Live) closeSession(user string, req *pb.CloseSessionRequest) *pb.Response {
 	resp := new(pb.CloseSessionResponse)
 	if s := m.session(req.SessionId); s != nil {
@@ -55,7 +55,7 @@ func (m *Live) endSession(s *session) {
 	m.expire()
 }
 
-// acquire implements N5.
+// acquire handles a new request, a retry or a stale request, according to its seq (N5).
 func (m *Live) acquire(s *session, req *pb.AcquireRequest) *pb.Response {
 	if req.Seq < s.last.seq {
 		return reject(pb.Reason_REASON_STALE_REQUEST)
@@ -93,7 +93,8 @@ func (m *Live) acquire(s *session, req *pb.AcquireRequest) *pb.Response {
 	return &pb.Response{Result: &pb.Response_Acquire{Acquire: m.describeAcquire(s.last, req)}}
 }
 
-// cancelAcquire implements N6.
+// cancelAcquire ensures that a request neither holds nor awaits a lock, even if it is yet to arrive
+// (N6).
 func (m *Live) cancelAcquire(s *session, req *pb.CancelAcquireRequest) *pb.Response {
 	const canceled = pb.AcquireStatus_ACQUIRE_STATUS_CANCELED
 	if req.Seq < s.last.seq {
@@ -121,7 +122,7 @@ func (m *Live) cancelAcquire(s *session, req *pb.CancelAcquireRequest) *pb.Respo
 	return &pb.Response{Result: &pb.Response_CancelAcquire{CancelAcquire: resp}}
 }
 
-// release implements the first half of N7.
+// release ends a lease, if the session holds it with that token (N7).
 func (m *Live) release(s *session, req *pb.ReleaseRequest) *pb.Response {
 	m.activity = "a release"
 	c := withToken(ownedBy(m.leases, s), req.Lock, req.Token)
@@ -142,7 +143,7 @@ func (m *Live) release(s *session, req *pb.ReleaseRequest) *pb.Response {
 	return &pb.Response{Result: &pb.Response_Release{Release: resp}}
 }
 
-// renew implements the second half of N7.
+// renew extends a lease's own deadline, and never shortens it (N7).
 func (m *Live) renew(s *session, req *pb.RenewRequest) *pb.Response {
 	c := withToken(ownedBy(m.leases, s), req.Lock, req.Token)
 	if c == nil {
@@ -158,7 +159,7 @@ func (m *Live) renew(s *session, req *pb.RenewRequest) *pb.Response {
 	return &pb.Response{Result: &pb.Response_Renew{Renew: &pb.RenewResponse{Lease: m.describeLease(c)}}}
 }
 
-// revoke implements N9 for one lease.
+// revoke freezes the expiry of a lease or, with force, ends it (N9).
 func (m *Live) revoke(req *pb.RevokeRequest) *pb.Response {
 	resp := &pb.RevokeResponse{}
 	if c := withToken(m.leases, req.Lock, req.Token); c != nil {
@@ -181,7 +182,8 @@ func (m *Live) revoke(req *pb.RevokeRequest) *pb.Response {
 	return &pb.Response{Result: &pb.Response_Revoke{Revoke: resp}}
 }
 
-// revokeSession implements N9 for a session.
+// revokeSession cancels a session's request and revokes its leases. With force, it ends the session
+// (N9).
 func (m *Live) revokeSession(req *pb.RevokeSessionRequest) *pb.Response {
 	s := m.session(req.SessionId)
 	if s == nil {

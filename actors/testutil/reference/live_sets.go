@@ -74,8 +74,8 @@ func (m *Live) busy(c *claim) bool {
 	return !m.compatible(c) || slices.ContainsFunc(onLock(m.queue, c.lock), isOlder)
 }
 
-// arrive handles a new request, checking in the order of N5. A request for one lock behaves like a
-// set that keeps from the start.
+// arrive handles a new request, with the checks in their documented order (N5). A request for one
+// lock behaves like a set that keeps from the start.
 func (m *Live) arrive(r *acquisition) {
 	leases := ownedBy(m.leases, r.session)
 	if held := find(r.claims, func(c *claim) bool { return len(onLock(leases, c.lock)) > 0 }); held != nil {

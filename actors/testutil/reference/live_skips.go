@@ -96,7 +96,7 @@ func (m *Live) doneValues(lock string) []string {
 	return filter(lines, func(line string) bool { return line != "" })
 }
 
-// markDone implements N14.
+// markDone records a value, and withdraws the requests for it (N14).
 func (m *Live) markDone(req *pb.MarkDoneRequest) *pb.Response {
 	values := m.doneValues(req.Lock)
 	recorded := slices.Contains(values, req.Once)

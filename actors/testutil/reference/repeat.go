@@ -41,7 +41,7 @@ func (s *Service) repeat(args []json.RawMessage) string {
 	last := new(big.Int).Mul(big.NewInt(count-1), big.NewInt(step))
 	last.Add(last, big.NewInt(start))
 	if last.Cmp(limit) > 0 {
-		return invalidArguments // R3: the last run would exceed the limit of O9
+		return invalidArguments // the last run would be after the latest possible time (R3)
 	}
 
 	tally := map[string]int64{}
@@ -58,7 +58,7 @@ func (s *Service) repeat(args []json.RawMessage) string {
 	return formatTally(count, tally, aborted)
 }
 
-// validTemplate reports whether a template passes the checks of R3.
+// validTemplate reports whether a repeat may have this template (R3).
 func validTemplate(template []json.RawMessage) bool {
 	if len(template) == 0 {
 		return false

@@ -10,6 +10,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
+// This file checks the quotas. The leader does that before it logs a request, because quotas are
+// local settings, and must not change the result of a logged command.
+
 // A reservation counts what the commands of one proposal may add to the state. It ignores what
 // they may free, so a request can be rejected slightly below a limit.
 type reservation struct {
