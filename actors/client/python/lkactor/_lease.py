@@ -9,7 +9,7 @@ from collections.abc import Callable
 from typing import NamedTuple, NoReturn
 
 from ._clock import Flag, Waiter, now, run, wait_blocking
-from ._keepalive import KeepAliveRecord
+from ._keepalive_record import KeepAliveRecord
 from ._log import log
 from ._wire import Message, parse_duration
 from .errors import LeaseLostError

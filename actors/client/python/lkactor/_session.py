@@ -20,7 +20,7 @@ from . import errors
 from ._block import Block, scope
 from ._clock import MAX_WAIT, Flag, Waiter, now, run, wait_in_asyncio
 from ._dispatcher import MAX_BACKOFF, Call, Result
-from ._keepalive import KeepAliveRecord
+from ._keepalive_record import KeepAliveRecord
 from ._lease import CLOSED, LOOP_CLOSED, RELEASED, REVOKED, REVOKED_BY_FORCE, Cause, Lease, Loss, unreleased
 from ._lock import Lock, check_seconds, in_name_order
 from ._log import log, logger
