@@ -14,15 +14,16 @@ from ._clock import Waiter, now, run, wait_blocking
 from ._decorator import Decorator, SkippingDecorator, check_not_bare, decorate, lock_for_call
 from ._dispatcher import Call
 from ._lease import Lease
-from ._lock import Lock, check_seconds, in_name_order
+from ._lock import Lock, Options, check_seconds, in_name_order
 from ._loop import check_can_call
 from ._native import uwsgi_blocks_threads
 from ._quota import QuotaWait
-from ._session import Options, Session, only_lease
+from ._session import Session, only_lease
+from ._session_state import SessionState
 from ._state import LockState, lock_state
 from ._tasks import NOBODY, Caller, current_caller, enclosing
 from ._transport import Transport
-from ._wire import Message, duration
+from ._wire import Message
 from .errors import Error
 
 _File = str | os.PathLike[str] | None
@@ -314,21 +315,21 @@ class Client:
                 with enclosing():
                     yield session
             finally:
-                stopped = await session._stop_blocks(wait, current_caller(wait))
+                stopped = await session._state.stop_blocks(wait, current_caller(wait))
             if not stopped:
                 raise Error(f"session {session.id} is left to expire, because a block is still using its locks")
 
     @scope
     async def _open(self, wait: Waiter, owner: Caller, name: str = "") -> AsyncIterator[Session]:
         metadata = {"host": socket.gethostname(), "pid": str(os.getpid())} | self._metadata
-        body = {"name": self._name or name or self._script, "ttl": duration(self._ttl), "metadata": metadata}
-        session = Session(self._transport, self._ttl, self._connect_timeout, owner)
+        state = SessionState(self._transport, self._name or name or self._script, self._ttl, self._connect_timeout)
+        session = Session(state, owner)
         try:
-            await session._open(wait, body)
+            await session._lifecycle.open(wait, metadata)
             yield session
         finally:
-            session._ended = True  # closes the session even if the next call is interrupted
-            await session._close(wait)
+            state.ended = True  # closes the session even if the next call is interrupted
+            await session._lifecycle.close(wait)
 
 
 def _path(file: _File, variable: str) -> str:

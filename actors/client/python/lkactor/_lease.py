@@ -165,6 +165,11 @@ def unreleased(leases: list[Lease]) -> list[Lease]:
     return [lease for lease in leases if not lease._is_released()]
 
 
+def leases_by_token(response: Message) -> dict[tuple[str, int], Message]:
+    """Return the leases that a response lists, by lock and token."""
+    return {(state["lock"], int(state["token"])): state for state in response.get("leases", [])}
+
+
 def _local_deadline(state: Message, sent: float) -> float:
     return sent + 0.999 * parse_duration(state.get("remaining", "0s"))
 

@@ -83,6 +83,28 @@ class Lock:
         return {name: value for name, value in fields.items() if value}
 
 
+@dataclass(frozen=True)
+class Options:
+    """The arguments of lock, lock_all and acquire, checked against each other."""
+
+    locks: list[Lock]  # in name order
+    timeout: float | None
+    owned: bool = True  # the locks belong to the calling thread or task
+    releasable: bool = True  # the block may release a lease and go on
+
+    def __post_init__(self) -> None:
+        if self.timeout is not None:
+            check_seconds("timeout", self.timeout)
+        if any(lock.latest for lock in self.locks):
+            if self.timeout == 0:
+                raise ValueError("latest cannot be combined with timeout=0, because the newest job must wait its turn")
+            if any(lock.max_queue for lock in self.locks):
+                raise ValueError("latest cannot be combined with max_queue, which would refuse the newest job")
+        with_once = [lock.name for lock in self.locks if lock.once]
+        if len(with_once) > 1:
+            raise ValueError(f"the locks {with_once!r} have once, but a job has only one record; keep it on one lock")
+
+
 def check_latest(lock: str, version: object) -> None:
     if isinstance(version, bool) or not isinstance(version, int) or not 1 <= version <= MAX_VERSION:
         raise ValueError(

@@ -20,7 +20,7 @@ from typing import Any
 
 import pytest
 
-from . import _session
+from . import _request
 from ._client import Client
 from ._lease import REVOKED_BY_FORCE
 from .errors import Error
@@ -57,7 +57,7 @@ class Server:
         if result.returncode:
             raise Error(result.stderr.strip())
         session_id = json.loads(result.stdout)["session"]["id"]
-        for request in _session._starting.copy() | _session._started.copy():
+        for request in _request.acquiring.copy() | _request.in_use.copy():
             lease = request.lease
             if lease and (request.session_id, lease.lock, lease.token) == (session_id, lock, token):
                 lease._stop(REVOKED_BY_FORCE)

@@ -78,20 +78,20 @@ def cluster(ports, tmp_path):
 @pytest.fixture
 def sim(monkeypatch, caplog):
     yield Simulation(monkeypatch)
-    assert not simulated._session._started | simulated._session._starting
+    assert not simulated._request.in_use | simulated._request.acquiring
     assert not [record for record in caplog.get_records("call") if "a background task failed" in record.message]
 
 
 @pytest.fixture
 def fast_keepalives(monkeypatch):
     """Send frequent keepalives without the risk of a short TTL."""
-    monkeypatch.setattr("lkactor._session.MAX_KEEPALIVE_INTERVAL", 0.05)
+    monkeypatch.setattr("lkactor._keepalive.MAX_KEEPALIVE_INTERVAL", 0.05)
 
 
 @pytest.fixture(autouse=True)
 def patient_cleanup(monkeypatch):
     """Wait for releases even on a busy machine."""
-    monkeypatch.setattr("lkactor._session.CLEANUP_TIMEOUT", 60)
+    monkeypatch.setattr("lkactor._cleanup.CLEANUP_TIMEOUT", 60)
 
 
 @pytest.fixture

@@ -204,13 +204,13 @@ def test_grant_during_a_blocked_loop_has_its_full_ttl(server, client, fast_keepa
         holder = client.acquire("a")
         async with client.session() as session:
             job = asyncio.create_task(work(session))
-            while not (requests := [request for request in session._requests.copy() if request.poll]):
+            while not (requests := [request for request in session._state._requests.copy() if request.poll]):
                 await asyncio.sleep(0.01)
             holder.release()
             eventually(requests[0].poll.finished.is_set)
             suspend(0.5 * LONG_TTL)
             resumed = lkactor._clock.now()
-            eventually(lambda: session._last_keepalive.sent > resumed)
+            eventually(lambda: session._state._last_keepalive.sent > resumed)
             await job
 
     asyncio.run(main())

@@ -110,7 +110,7 @@ def test_old_keepalive_does_not_end_new_lease(proxy, proxied, fast_keepalives):
 
 
 def test_keepalive_restarts_stuck_poll(client, proxy, proxied, fast_keepalives, monkeypatch):
-    monkeypatch.setattr("lkactor._session.MAX_POLL", LONG_TTL)
+    monkeypatch.setattr("lkactor._acquire.MAX_POLL", LONG_TTL)
     parked = threading.Event()
     done = threading.Event()
 
@@ -138,7 +138,7 @@ def test_lease_expires_during_suspend_and_is_released(server, client, suspend):
 
 
 def test_next_acquire_waits_for_release(proxy, proxied, monkeypatch):
-    monkeypatch.setattr("lkactor._session.CLEANUP_TIMEOUT", 0)
+    monkeypatch.setattr("lkactor._cleanup.CLEANUP_TIMEOUT", 0)
     proxy.faults["Release"] = lose_request
     with proxied.session() as session:
         token(session, "a")
@@ -239,7 +239,7 @@ def test_lease_is_lost_before_its_deadline(proxy, proxied, suspend):
 
 
 def test_session_records_expiry_if_the_release_fails(server, proxy, proxied, monkeypatch):
-    monkeypatch.setattr("lkactor._session.CLEANUP_TIMEOUT", 2)
+    monkeypatch.setattr("lkactor._cleanup.CLEANUP_TIMEOUT", 2)
     proxy.faults["Release"] = lose_request
     with pytest.raises(lkactor.LeaseLostError), proxied.lock("a") as lease:
         lease._deadline = 0

@@ -256,7 +256,7 @@ def test_holder_from_the_shell_is_explained(client):
 
 @pytest.mark.parametrize("stuck", [False, True])
 def test_session_passes_no_lock_on_under_another_thread(server, client, monkeypatch, stuck):
-    monkeypatch.setattr("lkactor._session.STOP_TIMEOUT", 0.1 if stuck else TIMEOUT)
+    monkeypatch.setattr("lkactor._session_state.STOP_TIMEOUT", 0.1 if stuck else TIMEOUT)
     started = threading.Event()
     finish = threading.Event()
 
@@ -288,8 +288,8 @@ def test_max_queue(server, client):
 
 
 def test_long_wait_names_the_current_holder(server, client, caplog, suspend, monkeypatch):
-    monkeypatch.setattr("lkactor._session.REPORT_WAIT_AFTER", 600)
-    monkeypatch.setattr("lkactor._session.REFRESH_TIMEOUT", TIMEOUT)
+    monkeypatch.setattr("lkactor._acquire.REPORT_WAIT_AFTER", 600)
+    monkeypatch.setattr("lkactor._acquire.REFRESH_TIMEOUT", TIMEOUT)
     caplog.set_level(logging.INFO, "lkactor")
     first = client.acquire("a")
     second = background(lkactor.Client(name="second", ttl=LONG_TTL).acquire, "a")
@@ -311,7 +311,7 @@ def test_long_wait_names_the_current_holder(server, client, caplog, suspend, mon
 
 
 def test_wait_behind_another_thread_of_the_session_is_logged(server, client, caplog, monkeypatch):
-    monkeypatch.setattr("lkactor._session.REPORT_WAIT_AFTER", 0.1)
+    monkeypatch.setattr("lkactor._acquire.REPORT_WAIT_AFTER", 0.1)
     caplog.set_level("INFO", "lkactor")
     with client.session() as session:
         with client.lock("b"):

@@ -44,7 +44,7 @@ def test_idle_paused_pool_has_no_holder_to_name(server, client, timeout, others)
 
 
 def test_wait_for_a_paused_pool_is_logged_and_ends_with_the_pause(server, client, caplog, monkeypatch):
-    monkeypatch.setattr("lkactor._session.REPORT_WAIT_AFTER", 0.05)
+    monkeypatch.setattr("lkactor._acquire.REPORT_WAIT_AFTER", 0.05)
     caplog.set_level("INFO", "lkactor")
     resize(server, size=0)
     job = background(token, client, "pool", limit=8)

@@ -15,7 +15,7 @@ from harness import ROOT, TIMEOUT, Job, Process, background, eventually, listeni
 PRELUDE = """
         import ctypes, os, signal, sys, threading, lkactor
         signal.signal(signal.SIGINT, signal.default_int_handler)
-        lkactor._session.CLEANUP_TIMEOUT = 60
+        lkactor._cleanup.CLEANUP_TIMEOUT = 60
         client = lkactor.Client(ttl=3600)"""
 
 
@@ -211,7 +211,7 @@ def test_loss_is_logged_before_the_process_exits(server):
             lease._deadline = 0
             sys.setswitchinterval(60)  # the logging thread gets no chance
             lease.lost.is_set()
-            lkactor._session.Session._has_threads = lambda _: False
+            lkactor._session_state.SessionState.has_threads = lambda _: False
     """
     with Job(code) as job:
         assert "WARNING:lkactor:lock 'a', token 1: the lease expired" in job.finish()
@@ -233,7 +233,7 @@ def test_task_does_not_resume_after_its_lease_has_expired(server, stall):
                 print("resumed")
                 os._exit(0)
 
-        lkactor._session.CLEANUP_TIMEOUT = 0
+        lkactor._cleanup.CLEANUP_TIMEOUT = 0
         asyncio.run(main())
     """
     with Job.holding(code) as job:

@@ -50,6 +50,7 @@ def in_background(sim, block, outcomes):
 def many_jobs(monkeypatch):
     """Allow in_background."""
     monkeypatch.setattr(simulated._session, "check_can_call", lambda: None)
+    monkeypatch.setattr(simulated._lifecycle, "check_can_call", lambda: None)
     monkeypatch.setattr(simulated._client, "current_caller", lambda wait: simulated._tasks.NOBODY)
     monkeypatch.setattr("simulation.MAX_TURNS", 100_000)
 

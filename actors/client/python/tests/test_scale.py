@@ -164,7 +164,7 @@ def test_canceled_waiters_leave_nothing_behind(server, client):
 
 def test_no_grant_waits_for_a_poll(server, client, relay, monkeypatch):
     """Waiters arrive one by one, so their polls are merged. Each is granted before the earlier."""
-    monkeypatch.setattr("lkactor._session.MAX_KEEPALIVE_INTERVAL", LONG_TTL)
+    monkeypatch.setattr("lkactor._keepalive.MAX_KEEPALIVE_INTERVAL", LONG_TTL)
     count = 200
     relayed = lkactor.Client(relay.address, ttl=LONG_TTL)
     holders = [client.acquire(str(i)) for i in range(count)]
@@ -185,7 +185,7 @@ def test_no_grant_waits_for_a_poll(server, client, relay, monkeypatch):
 
 
 def test_keepalives_are_shared(relay, monkeypatch):
-    monkeypatch.setattr("lkactor._session.MAX_KEEPALIVE_INTERVAL", 1)
+    monkeypatch.setattr("lkactor._keepalive.MAX_KEEPALIVE_INTERVAL", 1)
     client = lkactor.Client(relay.address, ttl=LONG_TTL)
     with ExitStack() as stack:
         for _ in range(100):

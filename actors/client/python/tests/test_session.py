@@ -250,7 +250,7 @@ def test_keepalive_that_neither_extends_nor_ends_a_lease(sim, client, response):
     ],
 )
 def test_keepalive_that_ends_a_lease(sim, client, caplog, monkeypatch, response, text):
-    monkeypatch.setattr(simulated._session, "REPORT_RUNNING_AFTER", NEVER)
+    monkeypatch.setattr(simulated._watchdog, "REPORT_RUNNING_AFTER", NEVER)
     caplog.set_level(logging.DEBUG, "lkactor")
     sim.script["KeepAlive"] = [response]
     with lost(text) as e, client.lock("a") as lease:
@@ -751,7 +751,7 @@ def test_lease_that_is_missing_at_the_close_is_lost_only_before_its_deadline(sim
     sim.always["CloseSession"] = Late(1, {"closed": True})
     start = sim.time
     enter(client.lock("b"))
-    assert sim.time - start < simulated._session.CLEANUP_TIMEOUT  # the response has arrived
+    assert sim.time - start < simulated._cleanup.CLEANUP_TIMEOUT  # the response has arrived
 
 
 def test_close_reports_an_expiry_only_if_all_leases_have_expired(sim, client):

@@ -84,8 +84,8 @@ def test_nested_job_notices_that_its_caller_has_the_only_slot_while_it_waits_for
 
 
 def test_nested_job_notices_a_move_to_a_pool_that_its_caller_fills(server, client, monkeypatch):
-    monkeypatch.setattr("lkactor._session.CHECK_MOVES_EVERY", 1)
-    monkeypatch.setattr("lkactor._session.MAX_POLL", 0.1)
+    monkeypatch.setattr("lkactor._acquire.CHECK_MOVES_EVERY", 1)
+    monkeypatch.setattr("lkactor._acquire.MAX_POLL", 0.1)
     other, neighbor = client.acquire("a"), client.acquire("pool", limit=2)
     background(lambda: server.await_counts("a", 1, 1) or other.release())
     with client.lock("pool", limit=2):

@@ -20,7 +20,10 @@ RACES = """
     time.clock_gettime = lambda _: 0
     _native.spawn = lambda target, *args: spawn(lambda: (sys.settrace(trace), target(*args)))
 
-    FILES = "_clock.py", "_loop.py", "_session.py", "_transport.py"
+    FILES = (
+        "_acquire.py", "_cleanup.py", "_clock.py", "_job.py", "_keepalive.py", "_lifecycle.py", "_loop.py",
+        "_request.py", "_session.py", "_session_state.py", "_transport.py", "_watchdog.py",
+    )
     ROUNDS = 50
     MAX_PAUSES = 6  # at one line
     lines, pauses_left = set(), {}
@@ -86,7 +89,7 @@ def test_no_wake_up_is_missed(server, scenario):
 def test_end_of_a_session_wakes_its_waiter(sim):
     sim.busy.add("a")
     with sim.client().session() as session:
-        sim.after(0.3, lambda: session._end(simulated._lease.CLOSED))
+        sim.after(0.3, lambda: session._state.end(simulated._lease.CLOSED))
         pytest.raises(lkactor.SessionEndedError, session.lock("a").__enter__)
         assert sim.time == about(0.3)
 

@@ -1,0 +1,197 @@
+"""One acquire: sending it, and waiting in the queue until the service has decided it."""
+
+import logging
+import math
+from contextlib import suppress
+
+from . import errors
+from ._clock import Waiter, now
+from ._dispatcher import Call, Result
+from ._expiries import Expiries
+from ._keepalive import KeepAliveSender
+from ._lease import Lease
+from ._log import logger
+from ._nesting import NestingCheck
+from ._request import Request
+from ._session_state import SessionState
+from ._status import locked_error, with_size
+from ._wire import QUEUED, Message, duration
+
+MAX_POLL = 20.0  # the longest that the service parks a call
+CHECK_MOVES_EVERY = 30.0  # whether a waiting job has moved to a lock that its caller holds
+REPORT_WAIT_AFTER = 3.0
+REFRESH_TIMEOUT = 1.0  # how long that report waits to learn the current holders
+
+
+class WaitReport:
+    """Logs a job's long wait, and then its end. The application's own thread runs the handlers."""
+
+    def __init__(self) -> None:
+        self._lock = ""  # that the last message is about
+        self._current = False  # whether the last message still says what the wait is for
+        self._since = now()
+
+    def due(self) -> float:
+        if self._current or not logger.isEnabledFor(logging.INFO):
+            return math.inf
+        return self._since + REPORT_WAIT_AFTER
+
+    def waiting(self, lock: str, reason: str) -> None:
+        self._lock = lock
+        self._current = True
+        logger.info("waiting: %s", reason)
+
+    def reason_changed(self) -> None:
+        self._current = False
+
+    def waited(self) -> float:
+        return now() - self._since
+
+    def granted(self, leases: list[Lease]) -> None:
+        for lease in leases:
+            if lease.lock == self._lock:
+                logger.info("acquired lock %r after %.1f s, with token %d", lease.lock, self.waited(), lease.token)
+
+
+class Acquirer:
+    """Sends the acquires of one job. They share its deadline and the report of its wait."""
+
+    def __init__(self, state: SessionState, keepalives: KeepAliveSender, wait: Waiter, deadline: float) -> None:
+        self.report = WaitReport()
+        self._state = state
+        self._keepalives = keepalives
+        self._wait = wait
+        self._deadline = deadline
+        self._busy_at = -math.inf  # when a response last showed that a lock was busy
+
+    async def acquire(self, request: Request, owned: dict[str, Request]) -> None:
+        """Get a lease on each lock of a request, which the service grants as a whole (N15).
+
+        The requests for the further leases of a set are added to owned.
+        """
+        state = self._state
+        state.check()
+        respond_by = self.response_deadline()
+        await self._register(request, respond_by)
+
+        # The service refuses latest with noWait, because the newest job must wait its turn (N13).
+        # If such a job is out of time, _poll gives up instead.
+        locks = request.locks.values()
+        no_wait = now() >= self._deadline and not any(lock.latest for lock in locks)
+        claims = [lock._message(no_wait) for lock in locks]
+        retry: Message = {"sessionId": state.id, "seq": request.seq}
+        body = retry | (claims[0] if len(claims) == 1 else {"locks": claims})
+        expiries = Expiries(state.ttl)
+        while True:
+            # This call is not parked, so that even a short wait learns who the holders are.
+            result = await state.call(self._wait, _acquire_call(body, 0), respond_by)
+            if len(claims) > 1:
+                body = retry  # the service now knows the locks, which may be thousands
+            status = result.response["status"]
+            if status == "ACQUIRE_STATUS_LOCKED":
+                raise await self._not_queued_error(request, result.response, no_wait, respond_by)
+            if status == QUEUED:
+                await self._check_holders(request, result.response, respond_by)
+                await self._check_other_nesting(request, respond_by)
+                result = await self._poll(request, body, result.response)
+                respond_by = max(respond_by, now() + state.connect_timeout)
+            if state.accept(request, result, self._keepalives.record, owned):
+                return
+            expiries.count(now() - result.sent)
+
+    def response_deadline(self) -> float:
+        """Return until when to wait for the service. Even timeout=0 must allow for a response."""
+        return max(self._deadline, now() + self._state.connect_timeout)
+
+    def timeout_error(self, conflict: errors.LockedError) -> errors.Error:
+        """Return conflict if the lock was recently seen busy, and otherwise UnavailableError.
+
+        Callers take LockedError to mean that another job does the work. After three polls without
+        a response, the lock may as well be free.
+        """
+        max_silence = min(max(self._state.ttl, REPORT_WAIT_AFTER), 3 * MAX_POLL)
+        if self._deadline - self._busy_at > max_silence:
+            return self._state.transport.unavailable("")
+        return conflict
+
+    async def _register(self, request: Request, respond_by: float) -> None:
+        """Wait until the session can send the request, and report a long wait."""
+        report = self.report
+        waited = False
+        while not await self._state.register(self._wait, request, min(respond_by, report.due())):
+            text = f"lock {request.lock!r}: an earlier request of this session is still pending"
+            if now() >= respond_by:
+                raise errors.UnavailableError(text)
+            report.waiting(request.lock, text)
+            waited = True
+        if waited:
+            report.reason_changed()
+
+    async def _poll(self, request: Request, body: Message, queued: Message) -> Result:
+        """Wait until a queued request is decided."""
+        state = self._state
+        deadline = self._deadline
+        report = self.report
+        self._busy_at = now()
+        checked = request.lock_of(queued)
+        while now() < deadline:
+            if now() >= report.due():
+                with suppress(errors.UnavailableError):
+                    result = await state.call(self._wait, _acquire_call(body, 0), self._refresh_deadline())
+                    if result.response["status"] != QUEUED:
+                        return result
+                    queued = result.response
+                    self._busy_at = now()
+                lock = request.lock_of(queued).name
+                report.waiting(lock, str(locked_error(lock, queued)))
+            until = min(deadline, report.due())
+            if len(request.locks) > 1:
+                until = min(until, now() + CHECK_MOVES_EVERY)
+            request.poll = _acquire_call(body, min(state.ttl / 3, MAX_POLL))
+            self._keepalives.offer_poll(request.poll)
+            try:
+                return await state.call(self._wait, request.poll, until)
+            except errors.UnavailableError:
+                queued = request.poll.queued or queued
+                self._busy_at = max(self._busy_at, request.poll.queued_at)
+            if request.lock_of(queued) is not checked:  # a set now waits for another of its locks
+                with suppress(errors.UnavailableError):
+                    await self._check_holders(request, queued, self._refresh_deadline())
+                    checked = request.lock_of(queued)
+        raise self.timeout_error(locked_error(request.lock_of(queued).name, queued))
+
+    def _refresh_deadline(self) -> float:
+        return min(self._deadline, now() + REFRESH_TIMEOUT)
+
+    async def _not_queued_error(
+        self, request: Request, response: Message, no_wait: bool, deadline: float
+    ) -> errors.LockedError:
+        """Return the error for the status LOCKED, which noWait or a full queue has caused."""
+        lock = request.lock_of(response)
+        error = locked_error(lock.name, response)
+        if not no_wait:
+            error.args = (f"{error}, and its queue has reached max_queue={lock.max_queue}",)
+        nesting = await self._nesting(request).find_holder(response, deadline)
+        if nesting:
+            error.args = (f"{error}; {nesting}",)
+        return error
+
+    async def _check_holders(self, request: Request, queued: Message, deadline: float) -> None:
+        """Raise AlreadyHeldError if a holder of the awaited lock is waiting for the caller."""
+        nesting = await self._nesting(request).find_holder(queued, deadline)
+        if nesting:
+            raise errors.AlreadyHeldError(with_size(nesting, queued))
+
+    async def _check_other_nesting(self, request: Request, deadline: float) -> None:
+        """Raise AlreadyHeldError if the caller would wait for itself at a later point."""
+        check = self._nesting(request)
+        nesting = await check.find_conflict_in_set(deadline) or await check.find_blocked_task(deadline)
+        if nesting:
+            raise errors.AlreadyHeldError(nesting)
+
+    def _nesting(self, request: Request) -> NestingCheck:
+        return NestingCheck(self._state.transport, self._wait, request)
+
+
+def _acquire_call(body: Message, poll: float) -> Call:
+    return Call("Acquire", body | {"pollTimeout": duration(poll)}, poll)

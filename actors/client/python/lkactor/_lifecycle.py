@@ -1,0 +1,177 @@
+"""Opening a session at the service, looking after it, and closing it.
+
+One task of the background thread does all three. The application only waits for it, so a
+KeyboardInterrupt cannot leave a session open.
+"""
+
+import logging
+import math
+from contextlib import suppress
+
+from . import _cleanup, _request, errors
+from ._cleanup import Cleaner
+from ._clock import MAX_WAIT, Flag, Waiter, now
+from ._dispatcher import Call, Result
+from ._expiries import Expiries
+from ._keepalive import KeepAliveSender
+from ._lease import CLOSED, Cause
+from ._log import log
+from ._loop import check_can_call, start, wait_in_background
+from ._request import Request
+from ._session_state import SessionState
+from ._tasks import NOBODY, Caller
+from ._watchdog import Watchdog
+from ._wire import Message, duration
+
+
+class Lifecycle:
+    """The background task of one session. It also closes the session if owner's loop is closed."""
+
+    def __init__(self, state: SessionState, keepalives: KeepAliveSender, watchdog: Watchdog, owner: Caller) -> None:
+        self._state = state
+        self._keepalives = keepalives
+        self._watchdog = watchdog
+        self._owner = owner
+        self._opened = Flag()
+        self._open_failure = ""  # of the latest attempt
+        self._open_error: Exception | None = None
+        self._closed = Flag()
+        self._close_response: Message = {}
+        self._close_by = math.inf  # when the application stops waiting for _closed
+
+    # The application's side
+
+    async def open(self, wait: Waiter, metadata: dict[str, str]) -> None:
+        """Start the task, and wait until the session is open. Call close even if this fails."""
+        check_can_call()
+        state = self._state
+        body = {"name": state.name, "ttl": duration(state.ttl), "metadata": metadata}
+        deadline = now() + state.connect_timeout
+        start(self._run, body, deadline)
+        await self._wait_until_opened(wait, deadline)
+        if now() > deadline + MAX_WAIT:  # the process was stalled, and a response may be waiting
+            await self._wait_until_opened(wait, now() + MAX_WAIT)
+        if not self._opened.is_set():
+            raise state.transport.timed_out(self._open_failure)
+        if self._open_error:
+            raise self._open_error
+
+    async def _wait_until_opened(self, wait: Waiter, deadline: float) -> None:
+        while not self._opened.is_set() and now() < deadline:
+            self._state.check()
+            await wait(self._opened, deadline)
+
+    async def close(self, wait: Waiter) -> Message:
+        """End the session. Return the service's response, or {} if there is none."""
+        if not self._state.has_threads():
+            return {}
+        self._close_by = min(self._close_by, now() + _cleanup.CLEANUP_TIMEOUT)
+        self._state.end(CLOSED)
+        if self._state.id and self._state.may_wait(wait):
+            while not self._closed.is_set() and now() < self._close_by:
+                await wait(self._closed, self._close_by)
+        return self._close_response
+
+    # The background thread's side
+
+    async def _run(self, body: Message, deadline: float) -> None:
+        state = self._state
+        try:
+            opened = await self._send_open(body, deadline)
+            state.id = opened.response["sessionId"]
+        except Exception as e:
+            self._open_error = e
+            self._opened.set()
+            return
+        state.transport.check_ttl()
+        self._keepalives.start(opened.sent)
+        self._opened.set()
+        await self._monitor()
+        if self._watchdog.has_blocks():
+            start(self._monitor_last_blocks)
+        if not state.stopping:  # a close would pass the locks on while a block still uses them
+            self._close_response = await self._send_close()
+        self._closed.set()
+
+    async def _send_open(self, body: Message, deadline: float) -> Result:
+        state = self._state
+
+        def check() -> None:
+            # An attempt may be under way, so wait for a moment to close the session that it opens.
+            if now() >= self._close_by:
+                state.check()
+
+        def failed(error: str) -> None:
+            self._open_failure = error
+
+        expiries = Expiries(state.ttl)
+        while True:
+            call = Call("OpenSession", body, failed=failed)
+            opened = await state.transport.call(wait_in_background, call, deadline, check)
+            # After a stall, the session would expire before its first keepalive.
+            if now() - opened.sent <= 0.9 * state.ttl or now() >= deadline:
+                return opened
+            expiries.count(now() - opened.sent)
+
+    async def _monitor(self) -> None:
+        """Run the cleaner and the watchdog whenever they have work, until the session ends."""
+        state = self._state
+        cleaner = Cleaner(state)
+        while True:
+            changed = state.changed
+            if state.ended:
+                return
+            next_cleanup = cleaner.start_due()
+            next_report = self._watchdog.report_due()
+            if self._owner.is_stranded():
+                await state.stop_blocks(wait_in_background, NOBODY)
+                state.end(CLOSED)
+            else:
+                # Nothing announces a closed loop, and an interrupt can prevent a notification.
+                await wait_in_background(changed, min(next_cleanup, next_report, now() + MAX_WAIT))
+
+    async def _monitor_last_blocks(self) -> None:
+        """Watch the blocks that outlive the session, until they end or have been reported."""
+        while True:
+            changed = self._state.changed
+            wake_at = self._watchdog.report_due()
+            if wake_at == math.inf:
+                return
+            await wait_in_background(changed, wake_at)
+
+    async def _send_close(self) -> Message:
+        state = self._state
+        state.end(CLOSED)
+        requests = state.remaining_requests()
+        body: Message = {"sessionId": state.id}
+        leases = [request.lease for request in requests if request.lease]
+        if leases and all(lease._lost_to(Cause.EXPIRED) for lease in leases):
+            body["expired"] = True  # so that operators see an expiry instead of a release (N7)
+        unused = [request for request in requests if not request.started]
+        calls = self._abandon_calls(unused)
+        _request.acquiring.difference_update(unused)
+        for request in requests:
+            if request.record:  # otherwise the next holder could repeat the work
+                await request.record.join(wait_in_background)
+
+        # The application waits less long, but a lock should not stay held because of a failover.
+        deadline = now() + max(_cleanup.CLEANUP_TIMEOUT, min(state.ttl, state.connect_timeout))
+        try:
+            # Otherwise a lease that the application never used could leave a minimum hold (N10).
+            for call in calls:
+                with suppress(errors.Error):
+                    await state.transport.call(wait_in_background, call, deadline)
+            result = await state.transport.call(wait_in_background, Call("CloseSession", body), deadline)
+            return result.response
+        except Exception as e:
+            log(logging.WARNING, "session %s could not be closed, and will expire: %r", state.id, e)
+            return {}
+
+    def _abandon_calls(self, unused: list[Request]) -> list[Call]:
+        """Return the calls that end the unused requests of a session that has ended."""
+        last_seq = self._state.last_seq
+        last_set = {request for request in unused if request.seq == last_seq and len(request.locks) > 1}
+        calls = [request.clean_up_call() for request in unused if request not in last_set]
+        if last_set:  # a cancel releases all the leases of the last acquire (N6)
+            calls.append(Call("CancelAcquire", {"sessionId": self._state.id, "seq": last_seq}))
+        return calls

@@ -1,0 +1,118 @@
+"""Detecting that a caller would wait for itself.
+
+Each Client.lock has its own session. If a job waits for a lock that an enclosing block or a parent
+process holds, the service sees two unrelated sessions and no deadlock, so only the client can tell.
+"""
+
+from . import _request, errors
+from ._clock import Waiter
+from ._dispatcher import Call
+from ._lock import Lock
+from ._request import Request
+from ._tasks import parent_sessions
+from ._transport import Transport
+from ._wire import Message
+
+NO_UPGRADE = "a shared lease cannot be upgraded"
+UPGRADE_ADVICE = f"{NO_UPGRADE}: release it, acquire the lock exclusively, and read again"
+
+
+class NestingCheck:
+    """The checks for one request. Each returns an explanation, or "" if it finds nothing."""
+
+    def __init__(self, transport: Transport, wait: Waiter, request: Request) -> None:
+        self._transport = transport
+        self._wait = wait
+        self._request = request
+
+    async def find_holder(self, response: Message, deadline: float) -> str:
+        """Look for a holder of the response's lock that is waiting for the caller."""
+        request = self._request
+        lock = request.lock_of(response)
+        held_shared = any(holder["lease"].get("mode") == "MODE_SHARED" for holder in response.get("holders", []))
+        for held in _request.in_use.copy():
+            encloses = held.lock == lock.name and request.caller.blocks(held.caller)
+            if encloses and await self._holds(held.session_id, lock.name, response, deadline):
+                return _held_by_block(lock, held_shared)
+        for parent in parent_sessions():
+            if await self._holds(parent, lock.name, response, deadline):
+                return _held_by_parent(lock, held_shared)
+        return ""
+
+    async def find_conflict_in_set(self, deadline: float) -> str:
+        """Look for another lock of a set that the caller holds in a conflicting mode.
+
+        Otherwise the job could wait for hours before it reaches the lock that it can never have.
+        """
+        request = self._request
+        if len(request.locks) == 1:
+            return ""
+        blocks = {
+            held.session_id
+            for held in _request.in_use.copy()
+            if held.lock in request.locks and request.caller.blocks(held.caller)
+        }
+        for session_id in *blocks, *parent_sessions():
+            session = await self._get_session(session_id, deadline)
+            for lease in session.get("leases", []):
+                lock = request.locks.get(lease["lock"])
+                held_shared = lease.get("mode") == "MODE_SHARED"
+                if lock and not (held_shared and lock.shared and lock.limit != 1):
+                    explain = _held_by_block if session_id in blocks else _held_by_parent
+                    return explain(lock, held_shared)
+        return ""
+
+    async def find_blocked_task(self, deadline: float) -> str:
+        """Look for a task that is ahead in a queue, and whose event loop the caller blocks."""
+        request = self._request
+        if request.caller.suspends:
+            return ""
+        for other in _request.acquiring.copy():
+            ahead = other.caller.suspends and not other.locks.keys().isdisjoint(request.locks)
+            blocked = ahead and request.caller.blocks(other.caller)
+            if blocked and await self._get_session(other.session_id, deadline):
+                return blocked_task(request, other)
+        return ""
+
+    async def _holds(self, session_id: str, lock: str, response: Message, deadline: float) -> bool:
+        """Report whether a session holds the lock that a QUEUED or LOCKED response describes."""
+        listed = [holder["session"].get("id") for holder in response.get("holders", [])]
+        if session_id in listed:
+            return True
+        # A response lists only the first holders.
+        if len(listed) == response.get("holderCount", 0):
+            return False
+        session = await self._get_session(session_id, deadline)
+        return any(lease["lock"] == lock for lease in session.get("leases", []))
+
+    async def _get_session(self, session_id: str, deadline: float) -> Message:
+        """Return a session, or {} if it has ended or belongs to another cluster or user."""
+        try:
+            result = await self._transport.call(self._wait, Call("GetSession", {"sessionId": session_id}), deadline)
+        except (errors.SessionEndedError, errors.PermissionDeniedError):
+            return {}
+        session: Message = result.response["session"]
+        return session
+
+
+def blocked_task(request: Request, other: Request) -> str:
+    """Explain that the caller of request blocks the task that has made the other request."""
+    lock = min(request.locks.keys() & other.locks.keys(), default=request.lock)
+    return (
+        f"lock {lock!r}: waiting would block the event loop of a task that is ahead, "
+        f"acquiring {other.lock!r}; use 'async with'"
+    )
+
+
+def _held_by_block(lock: Lock, held_shared: bool) -> str:
+    advice = "locks are not reentrant (use Client.acquire for a lock that is released elsewhere)"
+    if held_shared and not lock.shared:
+        advice = f"{UPGRADE_ADVICE}, all in one client.session() and with session.lock"
+    return f"lock {lock.name!r} is already held by an enclosing block of this thread or task, and {advice}"
+
+
+def _held_by_parent(lock: Lock, held_shared: bool) -> str:
+    advice = "locks are not reentrant"
+    if held_shared and not lock.shared:
+        advice = f"{NO_UPGRADE}: give the parent --lock {lock.name!r}"
+    return f"lock {lock.name!r} is already held by a parent 'lkactor run' or 'lkactor acquire', and {advice}"

@@ -1,0 +1,65 @@
+"""The record of one acquire or lease, which the application shares with the background thread.
+
+KeyboardInterrupt can stop the application's thread anywhere. That thread therefore releases nothing
+itself: it registers each request before sending it, and later merely marks the request as done.
+The background thread, which is never interrupted, then cancels the request or releases its lease.
+"""
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from ._dispatcher import Call
+from ._lease import Cause, Lease, Loss
+from ._lock import Lock
+from ._once import Record
+from ._tasks import Caller
+from ._wire import Message
+
+
+@dataclass(eq=False)
+class Request:
+    """An acquire or one of its leases, tracked until its cancellation or release is acknowledged.
+
+    Until the grant, the request for the first lock stands for all of them.
+    """
+
+    lock: str
+    locks: dict[str, Lock]  # all those of the acquire, by name
+    session_id: str
+    caller: Caller
+    seq: int = 0  # the number of the acquire within its session
+    lease: Lease | None = None
+    started: bool = False  # the application has received the lease
+    done: bool = False  # the request must be canceled, or its lease released
+    cleaning: bool = False  # the background thread is canceling or releasing it
+    poll: Call | None = None  # the latest call that waits for the grant
+    record: Record | None = None  # with once, after the work has succeeded
+
+    def lock_of(self, response: Message) -> Lock:
+        """Return the lock that the status of a response is about."""
+        return self.locks.get(response.get("lock", ""), self.locks[self.lock])
+
+    def clean_up_call(self) -> Call:
+        """Return the call that releases the lease, or else cancels the acquire.
+
+        An acquire that has failed or timed out needs that too, because it may still be granted.
+        """
+        body: Message = {"sessionId": self.session_id}
+        if self.lease is None:
+            return Call("CancelAcquire", body | {"seq": self.seq})
+        body |= {"lock": self.lock, "token": self.lease.token, "skipMinHold": not self.started}
+        if self.lease._lost_to(Cause.EXPIRED):
+            body["expired"] = True  # so that operators see an expiry instead of a release (N7)
+        return Call("Release", body)
+
+
+# The requests of all clients of the process, which show whether a caller would wait for itself.
+# They are plain sets, because copying one needs no mutex, which a fork could leave locked.
+acquiring: set[Request] = set()  # their callers are still waiting
+in_use: set[Request] = set()  # a block is using their leases
+
+
+def stop_leases(requests: Iterable[Request], loss: Loss) -> None:
+    for request in requests:
+        if request.lease:
+            request.lease._stop(loss)
