@@ -38,8 +38,8 @@ class Client:
 
     Threads, tasks, greenlets and forked children can share a client, and it can be pickled. It uses
     TLS if ca or cert is set, or if an address is not on loopback. HTTPS_PROXY and NO_PROXY apply.
-    Unusable addresses and files raise ValueError or OSError. Under uWSGI without enable-threads,
-    creating a client issues a RuntimeWarning.
+    Unusable addresses, proxies and files raise ValueError or OSError, and SOCKS is not supported.
+    Under uWSGI without enable-threads, creating a client issues a RuntimeWarning.
 
     Args:
         server: Comma-separated host:port list (LKACTOR_SERVER, default 127.0.0.1:7411).

@@ -88,9 +88,6 @@ class Connection:
         self._dialed = True
 
     async def _open_tunnel(self, proxy: Proxy, tls: ssl.SSLContext | None) -> None:
-        if proxy.scheme.startswith("socks"):
-            await proxy.open_socks_tunnel(self.endpoint.host, self._stream.send, self._read)
-            return
         if proxy.scheme == "https":
             assert tls  # only loopback addresses go without TLS, and they have no proxy
             await self._start_tls(tls, proxy.host)
@@ -146,11 +143,6 @@ class Connection:
             await self._read_until(b"\r\n")
         while await self._read_until(b"\r\n"):
             continue  # a trailer
-
-    async def _read(self, size: int) -> bytes:
-        data = bytearray()
-        await self._read_exactly(size, data.extend)
-        return bytes(data)
 
     async def _read_exactly(self, size: int, consume: Callable[[bytes], object]) -> None:
         while size:

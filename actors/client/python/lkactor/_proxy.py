@@ -1,29 +1,23 @@
 """HTTPS_PROXY and NO_PROXY, with the rules of Go's http.ProxyFromEnvironment.
 
-The commands use that function, and one environment must work for both. HTTP_PROXY never applies,
-because the client sends plaintext only to loopback addresses.
+The commands use that function, and one environment should mean the same to both. This client cannot
+use a SOCKS proxy, and refuses one instead of bypassing it. HTTP_PROXY never applies, because the
+client sends plaintext only to loopback addresses.
 """
 
 import base64
 import ipaddress
 import os
 import re
-from collections.abc import Awaitable, Callable
 from urllib.parse import unquote_to_bytes, urlsplit
 
 from ._resolve import IP, Host, parse_ip
 
-DEFAULT_PORTS = {"http": 80, "https": 443, "socks5": 1080, "socks5h": 1080}
-
-# From RFC 1928.
-SOCKS_VERSION = 5
-SOCKS_NO_LOGIN, SOCKS_PASSWORD = 0, 2
-SOCKS_CONNECT = 1
-SOCKS_IPV4, SOCKS_NAME, SOCKS_IPV6 = 1, 3, 4
+DEFAULT_PORTS = {"http": 80, "https": 443}
 
 
 class Proxy:
-    """A proxy that opens tunnels. It looks up the names of the members itself."""
+    """An HTTP proxy that opens tunnels with CONNECT. It looks up the names of the members itself."""
 
     def __init__(self, url: str) -> None:
         try:
@@ -34,8 +28,8 @@ class Proxy:
         except ValueError:
             # The URL is left out, because it may contain a password.
             raise ValueError(
-                "HTTPS_PROXY must have the form [scheme://][user:password@]host[:port], with the scheme http, "
-                "https, socks5 or socks5h; percent-encode special characters in the user and password"
+                "HTTPS_PROXY must have the form [scheme://][user:password@]host[:port], with the scheme http "
+                "or https; percent-encode special characters in the user and password"
             ) from None
         self.scheme = parts.scheme
         self.address = parts.netloc.rpartition("@")[2]
@@ -49,43 +43,21 @@ class Proxy:
             return {}
         return {"Proxy-Authorization": "Basic " + base64.b64encode(b":".join(self._login)).decode()}
 
-    async def open_socks_tunnel(
-        self, target: Host, send: Callable[[bytes], Awaitable[None]], read: Callable[[int], Awaitable[bytes]]
-    ) -> None:
-        """Ask a SOCKS proxy to connect to target. read(n) returns exactly n bytes."""
-        methods = [SOCKS_NO_LOGIN, SOCKS_PASSWORD] if self._login else [SOCKS_NO_LOGIN]
-        await send(bytes([SOCKS_VERSION, len(methods), *methods]))
-        version, method = await read(2)
-        if version != SOCKS_VERSION:
-            raise OSError("the response is not SOCKS5")
-        if method not in methods:
-            raise OSError("it requires a login; check the user and password in HTTPS_PROXY")
-        if method == SOCKS_PASSWORD and self._login:
-            await send(b"\1" + b"".join(map(_with_length, self._login)))  # RFC 1929
-            _, status = await read(2)
-            if status:
-                raise OSError("it rejected the user and password in HTTPS_PROXY")
-
-        if target.ip:
-            address = bytes([SOCKS_IPV4 if target.ip.version == 4 else SOCKS_IPV6]) + target.ip.packed
-        else:
-            address = bytes([SOCKS_NAME]) + _with_length(target.name.encode("idna"))
-        await send(bytes([SOCKS_VERSION, SOCKS_CONNECT, 0]) + address + target.port.to_bytes(2, "big"))
-        _, status, _, kind = await read(4)
-        if status:
-            raise OSError(f"SOCKS error {status}")
-        size = {SOCKS_IPV4: 4, SOCKS_IPV6: 16}.get(kind) or (await read(1))[0]
-        await read(size + 2)  # the proxy's own address and port
-
 
 def proxy_for(host: Host) -> Proxy | None:
-    """Return the proxy that the environment sets for a host, if any."""
-    url = os.getenv("HTTPS_PROXY") or os.getenv("https_proxy")
+    """Return the environment's proxy for a host, if any. Raise ValueError if it is unusable."""
+    variable = "HTTPS_PROXY" if os.getenv("HTTPS_PROXY") else "https_proxy"
+    url = os.getenv(variable)
     exceptions = os.getenv("NO_PROXY") or os.getenv("no_proxy") or ""
     if not url or host.is_loopback():
         return None
     if any(_matches(entry.strip(), host) for entry in exceptions.lower().split(",")):
         return None
+    if re.match(r"\s*socks\w*://", url, re.IGNORECASE):
+        raise ValueError(
+            f"{variable} names a SOCKS proxy, which the Python client does not support; "
+            f"set it to an HTTP proxy, or add {host.name} to NO_PROXY to connect directly"
+        )
     return Proxy(url)
 
 
@@ -113,7 +85,3 @@ def _is_in_network(ip: IP, network: str) -> bool:
         return ip in ipaddress.ip_network(network, strict=False)
     except ValueError:
         return False
-
-
-def _with_length(field: bytes) -> bytes:
-    return bytes([len(field)]) + field

@@ -26,7 +26,6 @@ class Tunnel(ThreadingTCPServer):
 
     def __init__(self, scheme, port, login=None):
         super().__init__(("127.0.0.1", 0), TunnelHandler)
-        self.scheme = scheme
         self.port = port
         self.login = login
         self.address = f"127.0.0.1:{self.server_address[1]}"
@@ -45,7 +44,7 @@ class Tunnel(ThreadingTCPServer):
 class TunnelHandler(StreamRequestHandler):
     def handle(self):
         with suppress(OSError):
-            target = self.socks() if self.server.scheme.startswith("socks") else self.connect()
+            target = self.connect()
             if target:
                 self.server.targets.add(target)
                 self.relay()
@@ -58,29 +57,6 @@ class TunnelHandler(StreamRequestHandler):
             return None
         self.wfile.write(b"HTTP/1.0 200 Connection established\r\n\r\n")
         return first.removeprefix("CONNECT ").removesuffix(" HTTP/1.1")
-
-    def socks(self):
-        def field():
-            return read(read(1)[0])
-
-        read = self.rfile.read
-        login = self.server.login
-        method = 2 if login else 0
-        read(1)
-        if method not in field():
-            self.wfile.write(b"\5\xff")
-            return None
-        self.wfile.write(bytes([5, method]))
-        if login:
-            read(1)
-            accepted = field() + b":" + field() == login
-            self.wfile.write(bytes([1, not accepted]))
-            if not accepted:
-                return None
-        host = field().decode() if read(4)[3] == 3 else socket.inet_ntoa(read(4))
-        port = int.from_bytes(read(2), "big")
-        self.wfile.write(b"\5\0\0\1" + bytes(6))
-        return f"{host}:{port}"
 
     def relay(self):
         with socket.create_connection(("127.0.0.1", self.server.port)) as upstream:
@@ -106,8 +82,6 @@ def hidden(secure, monkeypatch):
         ("http", "{}"),
         ("http", f"http://{LOGIN}@{{}}/"),
         ("https", f"https://{LOGIN}@{{}}"),
-        ("socks5", "socks5://{}"),
-        ("socks5", f"socks5h://{LOGIN}@{{}}"),
     ],
 )
 def test_client_works_where_the_commands_do(hidden, monkeypatch, scheme, url):
@@ -122,10 +96,9 @@ def test_client_works_where_the_commands_do(hidden, monkeypatch, scheme, url):
         assert tunnel.targets == {f"{NAME}:7411"}
 
 
-@pytest.mark.parametrize("scheme", ["http", "socks5"])
-def test_server_is_verified_through_the_tunnel(hidden, monkeypatch, scheme):
-    with Tunnel(scheme, hidden.port) as tunnel:
-        monkeypatch.setenv("HTTPS_PROXY", f"{scheme}://{tunnel.address}")
+def test_server_is_verified_through_the_tunnel(hidden, monkeypatch):
+    with Tunnel("http", hidden.port) as tunnel:
+        monkeypatch.setenv("HTTPS_PROXY", f"http://{tunnel.address}")
         client = lkactor.Client("192.0.2.1:1")
         pytest.raises(lkactor.PermissionDeniedError, token, client, "a").match("CERTIFICATE_VERIFY_FAILED")
         assert tunnel.targets == {"192.0.2.1:1"}
@@ -138,13 +111,12 @@ def test_absolute_name_matches_the_certificate(hidden, monkeypatch):
 
 
 @pytest.mark.parametrize("login", ["", "me:hunter2@"])
-@pytest.mark.parametrize("scheme", ["http", "socks5"])
-def test_error_names_the_proxy_but_not_its_password(monkeypatch, scheme, login):
+def test_error_names_the_proxy_but_not_its_password(monkeypatch, login):
     def error():
         return str(pytest.raises(lkactor.UnavailableError, client.read, "a", "k").value)
 
-    with Tunnel(scheme, 0, b"me:secret") as tunnel:
-        monkeypatch.setenv("HTTPS_PROXY", f"{scheme}://{login}{tunnel.address}")
+    with Tunnel("http", 0, b"me:secret") as tunnel:
+        monkeypatch.setenv("HTTPS_PROXY", f"http://{login}{tunnel.address}")
         client = lkactor.Client(f"{NAME}:7411", connect_timeout=0.1)
         eventually(lambda: f"proxy {tunnel.address}: " in error())
         assert error().endswith("the user and password in HTTPS_PROXY")
@@ -168,13 +140,39 @@ def test_invalid_proxy_is_refused_only_if_it_applies(monkeypatch, url):
     lkactor.Client("localhost:1")
 
 
+@pytest.mark.parametrize("variable", ["HTTPS_PROXY", "https_proxy"])
+@pytest.mark.parametrize("scheme", ["socks5", "socks5h", "SOCKS4"])
+def test_socks_proxy_is_refused_when_the_client_is_created(monkeypatch, variable, scheme):
+    monkeypatch.setenv(variable, f"{scheme}://me:hunter2@proxy.invalid")
+    monkeypatch.setenv("NO_PROXY", "direct.invalid")
+    error = pytest.raises(ValueError, lkactor.Client, f"direct.invalid:1,{NAME}:1")
+    assert str(error.value) == (
+        f"{variable} names a SOCKS proxy, which the Python client does not support; "
+        f"set it to an HTTP proxy, or add {NAME} to NO_PROXY to connect directly"
+    )
+
+
+def test_socks_proxy_that_does_not_apply_is_ignored(server, monkeypatch):
+    for variable in "HTTPS_PROXY", "HTTP_PROXY", "ALL_PROXY":
+        monkeypatch.setenv(variable, "socks5://proxy.invalid")
+    assert token(lkactor.Client(), "a") == 1  # on loopback
+
+    monkeypatch.setenv("NO_PROXY", NAME)
+    assert Endpoint(f"{NAME}:1").proxy is None
+    lkactor.Client(f"{NAME}:1")
+
+    monkeypatch.delenv("NO_PROXY")
+    monkeypatch.delenv("HTTPS_PROXY")
+    lkactor.Client(f"{NAME}:1")
+
+
 @pytest.mark.parametrize(
     "variables, expected",
     [
         ({"HTTP_PROXY": "a", "ALL_PROXY": "a"}, None),
         ({"HTTPS_PROXY": "a", "https_proxy": "b"}, ("a", 80)),
         ({"HTTPS_PROXY": "", "https_proxy": "https://b"}, ("b", 443)),
-        ({"HTTPS_PROXY": "socks5://[::1]"}, ("::1", 1080)),
+        ({"HTTPS_PROXY": "http://[::1]"}, ("::1", 80)),
         ({"HTTPS_PROXY": "a:3128", "no_proxy": "*"}, None),
         ({"HTTPS_PROXY": "a:3128", "no_proxy": "*", "NO_PROXY": "other"}, ("a", 3128)),
     ],
