@@ -15,7 +15,8 @@ from typing import Any, TypeVar
 from weakref import ref
 
 from . import _native
-from ._log import use_gevent_loop
+from ._hub import queue_of
+from ._log import use_hub
 
 T = TypeVar("T")
 
@@ -149,10 +150,11 @@ async def wait_blocking(flag: Flag, deadline: float) -> None:
             _sleepers.get().wait(flag, deadline)
         return
     woken = gevent.event.Event()
-    loop = gevent.get_hub().loop
-    if gevent.get_hub().main_hub:  # the hub of a pool's worker is destroyed with its thread
-        use_gevent_loop(loop)
-    with flag.calling(lambda: loop.run_callback_threadsafe(woken.set)):
+    hub = gevent.get_hub()
+    queue = queue_of(hub)
+    if hub.main_hub:  # the hub of a pool's worker is destroyed with its thread
+        use_hub(queue)
+    with flag.calling(lambda: queue.post(woken.set)):
         woken.wait(until(deadline))
 
 

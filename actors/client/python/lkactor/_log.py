@@ -9,8 +9,9 @@ import logging
 import time
 from collections import deque
 from contextlib import suppress
-from typing import Any
+from functools import partial
 
+from ._hub import HubQueue
 from ._native import PerProcess, gevent, new_lock, spawn
 
 MAX_PENDING_RECORDS = 10_000  # beyond that, the oldest are dropped
@@ -21,13 +22,13 @@ logger = logging.getLogger("lkactor")
 _null_handler = logging.NullHandler()
 logger.addHandler(_null_handler)
 
-_gevent_loop: Any = None
+_hub: HubQueue | None = None
 
 
-def use_gevent_loop(loop: Any) -> None:
-    """Write records on the given loop of the application from now on."""
-    global _gevent_loop
-    _gevent_loop = loop
+def use_hub(queue: HubQueue) -> None:
+    """Write records in the application's gevent hub from now on."""
+    global _hub
+    _hub = queue
 
 
 class _Writer:
@@ -46,9 +47,9 @@ class _Writer:
         self._starting_until = current + START_TIMEOUT
         module = gevent()
         if module:
-            if _gevent_loop:
+            if _hub:
                 with suppress(ValueError):  # the application has destroyed its hub
-                    _gevent_loop.run_callback_threadsafe(module.spawn, self._write_in_background)
+                    _hub.post(partial(module.spawn, self._write_in_background))
             return
         with suppress(RuntimeError):  # out of threads, or the interpreter is exiting
             spawn(self._write_in_background)

@@ -118,3 +118,33 @@ def test_records_outlive_a_thread_that_used_the_client(secure):
             print("logged")
     """
     assert run_script([PATCH, CLIENT], code) == "logged\n"
+
+
+def test_background_thread_schedules_no_callback_on_the_loop(secure):
+    """That would race with the loop for its reference count, and end in LoopExit now and then."""
+    record_threads = """
+        import _thread, gevent
+        from gevent.libev.corecext import loop
+        thread = _thread.get_ident
+        threads = set()
+
+        class Loop(loop):
+            def run_callback(self, *args):  # run_callback_threadsafe calls this too
+                threads.add(thread())
+                return super().run_callback(*args)
+
+        gevent.config.loop = Loop
+    """
+    code = """
+        import logging
+        from lkactor import _clock, _log, _loop
+        _clock.MAX_WAIT = 3600  # only a wake-up ends the wait
+        logged = _clock.Flag()
+        logging.getLogger("lkactor").addFilter(lambda record: logged.set())
+        woken = _clock.Flag()
+        for flag, action in (woken, woken.set), (logged, lambda: _log.log(logging.WARNING, "text")):
+            gevent.spawn(_loop.post, action)  # runs once this greenlet waits
+            _clock.run(_clock.wait_blocking(flag, float("inf")))
+        print(threads == {thread()})
+    """
+    assert run_script([textwrap.dedent(record_threads), PATCH, CLIENT], code) == "True\n"
