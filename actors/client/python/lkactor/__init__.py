@@ -3,8 +3,8 @@
     with lkactor.Client().lock("exports/daily", timeout=600) as lease:
         export(token=lease.token)
 
-Durations are in seconds. Step numbers refer to docs/reference/protocol.md, and rules to
-docs/reference/rules.md.
+Durations are in seconds. A number such as (N11) names a rule in docs/reference/rules.md, and
+docs/reference/protocol.md describes the algorithm that this client implements.
 """
 
 from ._client import Client as Client

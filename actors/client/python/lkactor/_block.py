@@ -1,4 +1,7 @@
-"""Context managers that cannot be used as decorators."""
+"""Context managers for both with and async with.
+
+Unlike those of contextlib, they cannot be used as decorators. Client.with_lock is for that.
+"""
 
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator

@@ -251,7 +251,7 @@ class Client:
         return lease
 
     def session(self) -> Block[Session]:
-        """Keep a session open for the duration of a with or async with block (N3).
+        """Keep a session open for the duration of a with or async with block.
 
         If other threads or tasks still hold its locks at the end, their leases are lost, and the
         session waits up to 5 s for their blocks to end. After that it raises Error, and is left to
@@ -286,6 +286,7 @@ class Client:
 
     @scope
     async def _hold(self, wait: Waiter, options: Options, name: str = "") -> AsyncIterator[dict[str, Lease]]:
+        """Hold locks in a new session. While a quota is full, pause and try with another one."""
         owner = current_caller(wait) if options.owned else NOBODY
         paused = self._transport.paused_jobs
         quota = QuotaWait(paused.get(), options.timeout)
@@ -310,6 +311,7 @@ class Client:
 
     @scope
     async def _open_shared(self, wait: Waiter) -> AsyncIterator[Session]:
+        """Like _open, but stop the blocks of other threads and tasks before the close."""
         async with self._open(wait, current_caller(wait)) as session:
             try:
                 with enclosing():
@@ -321,6 +323,7 @@ class Client:
 
     @scope
     async def _open(self, wait: Waiter, owner: Caller, name: str = "") -> AsyncIterator[Session]:
+        """Keep a session open during a block."""
         metadata = {"host": socket.gethostname(), "pid": str(os.getpid())} | self._metadata
         state = SessionState(self._transport, self._name or name or self._script, self._ttl, self._connect_timeout)
         session = Session(state, owner)

@@ -1,4 +1,4 @@
-"""Functions that hold locks during each call."""
+"""The implementation of Client.with_lock, which makes a function hold locks during each call."""
 
 import inspect
 import math

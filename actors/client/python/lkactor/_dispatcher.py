@@ -1,4 +1,4 @@
-"""Batches, retries and failover for all calls of a client (step 1).
+"""Batches, retries and failover for all calls of a client.
 
 A dispatcher runs on the background thread, and owns the client's connections. Calls wait in lanes.
 A lane sends its waiting calls as one attempt, and the next attempt when that one has ended. A slow
@@ -9,12 +9,15 @@ service therefore gets larger batches instead of more, and no lane can delay ano
 
 Polls are parked, so their attempts stay open, and they never take the last idle connection. Once
 there are three, new polls are sent together with those of the smallest. That makes the old polls
-return (A2), which frees their connection.
+return, because the service parks only one call per session (A2), and so frees their connection.
 
-When an attempt fails or is overdue, the dispatcher searches for a member that works. It sends only
-keepalives and small probes until one of them succeeds. Retrying the calls themselves would multiply
-the load on a cluster that is merely slow. An overdue attempt is then superseded: its calls are sent
-again, but it stays open while its connection is not needed, because it may still succeed first.
+A frozen member or a dead connection gives no error, so it looks the same as a slow cluster. Waiting
+for a timeout could cost a lease, and giving up early would discard the responses of a slow member.
+So when an attempt fails or is overdue, the dispatcher searches: it leaves the attempt open, probes
+one member after another, and moves to the first that responds. Meanwhile it sends only keepalives
+and those small probes, because racing the calls themselves would multiply the load on a cluster
+that is merely slow. An overdue attempt is then superseded: its calls are sent again, but it stays
+open while its connection is not needed, because it may still succeed first.
 """
 
 import enum
@@ -51,9 +54,9 @@ MERGE_PAUSE = 0.001
 MAX_MERGE_PAUSE = 0.25
 MIN_POLL_INTERVAL = 0.1  # in case the server does not park a poll
 
-ATTEMPT_TIMEOUT = 10.0
+ATTEMPT_TIMEOUT = 10.0  # after which an attempt without a response is aborted
 HEAD_START = 0.8  # how long a member that has never responded is tried alone
-MAX_PATIENCE_FACTOR = 4  # how much longer than usual the client waits for a slow service
+MAX_RETRY_INTERVAL_FACTOR = 4  # how much longer than usual the client waits for a slow service
 MIN_BACKOFF = 0.02
 MAX_BACKOFF = 1.0
 # A refusal costs an overloaded service about as much as a keepalive, so the pause that it asks for
@@ -65,6 +68,7 @@ REFUSALS_PER_MEMBER = 3
 MIN_PROBES = 3
 MAX_UNANSWERED_KEEPALIVES = 2  # attempts, during a search
 
+# The reasons for which a retry would fail too, and what the caller gets instead.
 FINAL_ERRORS = {
     "SESSION_NOT_FOUND": errors.SessionEndedError,
     "STALE_TOKEN": errors.StaleTokenError,
@@ -73,7 +77,7 @@ FINAL_ERRORS = {
     "LIMIT_EXCEEDED": errors.Error,
     "STALE_REQUEST": errors.Error,
 }
-NO_EFFECT = ("NOT_LOGGED", "TRANSIENT", "UNAUTHENTICATED")
+NO_EFFECT = ("NOT_LOGGED", "TRANSIENT", "UNAUTHENTICATED")  # so even a write can be retried
 PROBE = [("ListEvents", b"{}")]  # succeeds only if the member can reach a leader
 
 # The application may have seeded the global random generator.
@@ -137,7 +141,7 @@ class Call:
         self.parked_at = -math.inf  # when the latest attempt was sent that the service has parked
         self.error = ""  # of the latest attempt that failed
         # Only the dispatcher uses the rest.
-        self.attempt: _Attempt | None = None  # the one that it relies on
+        self.attempt: _Attempt | None = None  # the latest; the failures of earlier ones are ignored
         self.not_before = 0.0
         self.retries = 0
         self.max_batch = MAX_BATCH_CALLS
@@ -165,8 +169,8 @@ class _Attempt:
     writing: bool = False  # its writes may take effect
     responded: bool = False
     works: bool = False  # the member has handled a request
-    refused: bool = False
-    superseded: bool = False
+    refused: bool = False  # the member is overloaded, and has refused a session
+    superseded: bool = False  # it no longer holds up its lane
     failure: Failure | None = None  # the latest
 
     @property
@@ -178,6 +182,7 @@ class _Attempt:
         return self.lane is Lane.POLLS and self.responded
 
     def dependents(self) -> Iterable[Call]:
+        """Return the unfinished calls that have not been sent again since."""
         return (call for call in self.calls.values() if call.attempt is self and not call.done)
 
 
@@ -198,7 +203,7 @@ class Dispatcher:
         self._current = self._endpoints[0]
         self._credentials = credentials
         self._ttl = ttl
-        self._min_patience = min(max(ttl / 8, 0.25), 2)
+        self._min_retry_interval = min(max(ttl / 8, 0.25), 2)
         self._latency: float | None = None  # of recent responses
 
         # The lanes are ordered sets. They have at most one entry for each caller.
@@ -215,6 +220,7 @@ class Dispatcher:
         self._ever_rejected = False
         self._ever_accepted = False  # even by a member without a leader
 
+        # The search for a member that works
         self._searching = False
         self._probe_next = self._current
         self._probe_at = 0.0
@@ -228,6 +234,7 @@ class Dispatcher:
         return [endpoint for endpoint, i in self._ring.items() if i < counts[endpoint.host]]
 
     def submit(self, call: Call) -> None:
+        """Queue a call in its lane, for its first attempt or for another."""
         call.attempt = None
         self._lanes[call.lane][call] = None
         self._changed.set()
@@ -273,6 +280,7 @@ class Dispatcher:
         return next(filter(None, problems), "")
 
     async def _run(self) -> None:
+        """Serve the lanes until no call or attempt is left, so that the thread can end."""
         try:
             for name in self._names:
                 name.first_hop.prefetch()
@@ -292,7 +300,7 @@ class Dispatcher:
                 self._current = self._probe_next
             self._searching = False
 
-    def _reached(self, time: float) -> bool:
+    def _check_time(self, time: float) -> bool:
         """Report whether a time has come. If it has not, make _run wake up then."""
         if now() >= time:
             return True
@@ -326,10 +334,11 @@ class Dispatcher:
             if attempt.lane is Lane.WRITES and not attempt.writing:
                 unsent += attempt.dependents()
         for call in unsent:
-            if self._reached(call.deadline):
+            if self._check_time(call.deadline):
                 call.finish(None)
 
     def _is_free(self, lane: Lane) -> bool:
+        """Report whether a lane may send an attempt now."""
         unanswered = [a for a in self._attempts if a.lane is lane and not a.parked]
         if not all(a.superseded for a in unanswered):
             return False
@@ -339,9 +348,9 @@ class Dispatcher:
         return lane is Lane.KEEPALIVES and stuck < MAX_UNANSWERED_KEEPALIVES
 
     def _is_due(self, call: Call) -> bool:
-        if call.method == "OpenSession" and not self._reached(self._open_at):
+        if call.method == "OpenSession" and not self._check_time(self._open_at):
             return False
-        return self._reached(call.not_before)
+        return self._check_time(call.not_before)
 
     def _merge(self, polls: list[Call]) -> list[Call]:
         """Return polls and the parked ones that must go with them, or nothing if they must wait."""
@@ -351,7 +360,7 @@ class Dispatcher:
         batches = sorted(filter(None, (list(a.dependents()) for a in attempts)), key=len)
         if len(batches) < MAX_PARKED_BATCHES:
             return polls
-        if not self._reached(self._merge_at):
+        if not self._check_time(self._merge_at):
             return []
 
         repeated = batches.pop(0)
@@ -407,12 +416,12 @@ class Dispatcher:
                 self._idle.remove(spare[0])
                 spare[0].close()
             else:
-                victim = min(self._attempts, key=self._worth)
+                victim = min(self._attempts, key=self._eviction_order)
                 self._supersede(victim)
                 self._abort(victim)
         return Connection(endpoint)
 
-    def _worth(self, attempt: _Attempt) -> tuple[bool, bool, bool, float]:
+    def _eviction_order(self, attempt: _Attempt) -> tuple[bool, bool, bool, float]:
         """Return a key that sorts first the attempt whose loss matters least."""
         awaited_keepalive = self._searching and attempt.lane is Lane.KEEPALIVES
         needed = awaited_keepalive or not attempt.superseded
@@ -428,7 +437,7 @@ class Dispatcher:
         try:
             failure = await self._exchange(attempt)
         except Exception as e:
-            # The network is not to blame, so a retry is futile.
+            # exchange handles network errors. This is something else, which a retry would not fix.
             attempt.connection.close()
             failure = Failure("OUTCOME_UNKNOWN", repr(e))
             for call in attempt.dependents():
@@ -466,9 +475,9 @@ class Dispatcher:
         attempt.responded = True
         if first and attempt.parked:
             poll = max(call.poll for call in attempt.calls.values())
-            attempt.expires = now() + poll + 2 * self._patience(attempt)
+            attempt.expires = now() + poll + 2 * self._retry_interval(attempt)
         for index, outcome in outcomes.items():
-            self._settle(attempt, index, outcome)
+            self._apply_outcome(attempt, index, outcome)
         if first and attempt.parked and attempt.calls:
             attempt.works = True
             for call in attempt.calls.values():
@@ -478,7 +487,8 @@ class Dispatcher:
         if first:
             self._changed.set()
 
-    def _settle(self, attempt: _Attempt, index: int, outcome: Message | Failure) -> None:
+    def _apply_outcome(self, attempt: _Attempt, index: int, outcome: Message | Failure) -> None:
+        """Finish one call of an attempt, or queue it again."""
         call = attempt.calls.pop(index, None)
         if isinstance(outcome, Failure) and outcome.reason not in FINAL_ERRORS:
             attempt.failure = outcome
@@ -508,6 +518,7 @@ class Dispatcher:
             call.finish(Result(outcome, attempt.sent))
 
     def _retry(self, attempt: _Attempt, call: Call, failure: Failure) -> None:
+        """Queue a failed call after a backoff, unless it is a write that may have taken effect."""
         call.error = _describe(call.method, attempt, failure)
         if attempt.writing and failure.reason not in NO_EFFECT:
             call.finish(errors.OutcomeUnknownError(call.error))
@@ -515,10 +526,11 @@ class Dispatcher:
         if call.failed:
             call.failed(call.error)
         if failure.reason == "TRANSIENT" and call.lane is not Lane.POLLS:
+            # The whole batch may have exceeded a limit on concurrent work.
             call.max_batch = max(attempt.size // 2, 1)
         call.not_before = now() + self._backoff(call.retries) * attempt.jitter / 2
         if failure.retry_after and call.method == "OpenSession":
-            self._refused(attempt, failure)
+            self._back_off_overload(attempt, failure)
             call.not_before = self._open_at
         elif failure.retry_after:  # as for a poll that the member has no descriptor to park
             call.not_before = now() + failure.retry_after * attempt.jitter
@@ -526,10 +538,10 @@ class Dispatcher:
         self.submit(call)
 
     def _backoff(self, failures: int) -> float:
-        return float(min(MIN_BACKOFF * 2 ** min(failures, 10), MAX_BACKOFF, self._min_patience))
+        return float(min(MIN_BACKOFF * 2 ** min(failures, 10), MAX_BACKOFF, self._min_retry_interval))
 
-    def _refused(self, attempt: _Attempt, failure: Failure) -> None:
-        """Obey an overloaded member that has refused a session. A batch counts as one refusal."""
+    def _back_off_overload(self, attempt: _Attempt, failure: Failure) -> None:
+        """Delay new sessions, as an overloaded member has asked. A batch counts as one refusal."""
         if attempt.refused:
             return
         attempt.refused = True
@@ -557,7 +569,7 @@ class Dispatcher:
         elif failure or attempt.calls:
             failure = failure or Failure("OUTCOME_UNKNOWN", "the response is incomplete")
             for index in list(attempt.calls) or [0]:
-                self._settle(attempt, index, failure)
+                self._apply_outcome(attempt, index, failure)
 
         failure = attempt.failure
         if failure:
@@ -580,33 +592,34 @@ class Dispatcher:
             return
         connection.failing_since = min(connection.failing_since, now())
         may_be_balanced = len(self._endpoints) < MIN_PROBES
-        if may_be_balanced and now() - connection.failing_since > 2 * self._min_patience:
+        if may_be_balanced and now() - connection.failing_since > 2 * self._min_retry_interval:
             connection.close()  # a new connection may reach a better member
         else:
             self._idle.insert(0, connection)
 
     # Failover
 
-    def _patience(self, attempt: _Attempt) -> float:
+    def _retry_interval(self, attempt: _Attempt) -> float:
         """Return how long an attempt may take before the dispatcher looks for another member."""
         if self._latency is None:
-            return min(self._min_patience, HEAD_START)
-        limit = MAX_PATIENCE_FACTOR * self._min_patience
+            return min(self._min_retry_interval, HEAD_START)
+        limit = MAX_RETRY_INTERVAL_FACTOR * self._min_retry_interval
         if attempt.lane is Lane.KEEPALIVES:
-            limit = min(limit, max(self._ttl / 4, self._min_patience))
-        return min(max(self._min_patience * (1 + attempt.retries), 2 * self._latency), limit)
+            limit = min(limit, max(self._ttl / 4, self._min_retry_interval))
+        return min(max(self._min_retry_interval * (1 + attempt.retries), 2 * self._latency), limit)
 
     def _overdue_at(self, attempt: _Attempt) -> float:
-        return math.inf if attempt.parked else attempt.sent + self._patience(attempt)
+        return math.inf if attempt.parked else attempt.sent + self._retry_interval(attempt)
 
     def _is_overdue(self, attempt: _Attempt) -> bool:
-        return self._reached(self._overdue_at(attempt))
+        return self._check_time(self._overdue_at(attempt))
 
     def _check_attempts(self) -> None:
+        """Abort the attempts that have timed out, and start a search if one is overdue."""
         for attempt in self._attempts.copy():
             if attempt.parked and not any(attempt.dependents()):
-                attempt.expires = min(attempt.expires, now() + 2 * self._patience(attempt))
-            if self._reached(attempt.expires):
+                attempt.expires = min(attempt.expires, now() + 2 * self._retry_interval(attempt))
+            if self._check_time(attempt.expires):
                 self._abort(attempt)
             elif attempt.lane is not Lane.PROBES and not attempt.superseded and self._is_overdue(attempt):
                 self._search(self._after(attempt.endpoint), 2 * HEAD_START)
@@ -614,6 +627,7 @@ class Dispatcher:
                     self._supersede(attempt)
 
     def _supersede(self, attempt: _Attempt) -> None:
+        """Queue an attempt's calls again, except for writes, which must not take effect twice."""
         attempt.superseded = True
         if attempt.writing:
             return
@@ -622,18 +636,19 @@ class Dispatcher:
             self.submit(call)
 
     def _search(self, first: Endpoint, head_start: float) -> None:
+        """Start a search. Its first probe runs alone for up to head_start seconds."""
         if self._searching:
             return
         self._searching = True
         self._probe_next = first
         self._probe_at = 0
         self._failed_probes = 0
-        self._head_start = min(head_start, self._min_patience)
+        self._head_start = min(head_start, self._min_retry_interval)
 
     def _probe(self) -> None:
         """Probe the next endpoint, if the last probe has failed or its head start is over."""
         needed = any(self._lanes.values()) or any(any(a.dependents()) for a in self._attempts)
-        if not self._searching or not needed or not self._reached(self._probe_at):
+        if not self._searching or not needed or not self._check_time(self._probe_at):
             return
         pending = Counter(a.endpoint for a in self._attempts if a.lane is Lane.PROBES)
         for _ in self._endpoints:
@@ -644,7 +659,7 @@ class Dispatcher:
                 self._probe_at = now() + self._head_start * RANDOM.uniform(0.75, 1)
                 self._wake_at = min(self._wake_at, self._probe_at)
                 # A second silent member suggests that the whole cluster is slow.
-                self._head_start = min(2 * self._head_start, 2 * self._min_patience)
+                self._head_start = min(2 * self._head_start, 2 * self._min_retry_interval)
                 return
 
     def _succeeded(self, attempt: _Attempt) -> None:
@@ -679,9 +694,9 @@ class Dispatcher:
             stay = not attempt.connection.closed and attempt.retries == 0
             self._search(attempt.endpoint if stay else self._after(attempt.endpoint), HEAD_START)
         if failure.reason == "UNAUTHENTICATED":
-            self._rejected(attempt, failure)
+            self._handle_rejected_credentials(attempt, failure)
 
-    def _rejected(self, attempt: _Attempt, failure: Failure) -> None:
+    def _handle_rejected_credentials(self, attempt: _Attempt, failure: Failure) -> None:
         """Reload the credentials, and fail the waiting calls if that has not helped."""
         self._ever_rejected = True
         self._credentials.reload()
@@ -699,6 +714,7 @@ class Dispatcher:
                 call.finish(errors.PermissionDeniedError(_describe(call.method, attempt, failure)))
 
     def _after(self, endpoint: Endpoint) -> Endpoint:
+        """Return the next endpoint in the ring."""
         endpoints = self._endpoints
         if endpoint not in endpoints:  # its name has lost servers
             return endpoints[0]

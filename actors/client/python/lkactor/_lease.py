@@ -1,4 +1,10 @@
-"""A lease and its local deadline (steps 4, 5 and 8)."""
+"""A lease and its local deadline.
+
+A client that is cut off cannot be told that its lease has expired. Each lease therefore has a
+deadline on the local clock that comes no later than the service's. The lease counts as lost shortly
+before that, which gives the work time to stop. Every check reads the clock, because timers fire
+late after a stall. A lost lease stays lost, even if a late response would have extended it.
+"""
 
 import enum
 import logging
@@ -16,8 +22,10 @@ from .errors import LeaseLostError
 
 
 class Cause(enum.Enum):
+    """The kind of a loss, which decides whether a job may start over and what is logged."""
+
     EXPIRED = enum.auto()
-    ABANDONED = enum.auto()
+    ABANDONED = enum.auto()  # its block can never end
     REVOKED = enum.auto()
     DEADLOCK = enum.auto()
     SESSION_ENDED = enum.auto()
@@ -48,7 +56,8 @@ class Lease:
         shared: Whether other sessions can hold the lock at the same time.
         slot: The semaphore slot, counting from 0, or None without a limit (N11). It can reach or
             exceed the limit if an admin has stored a larger size (N16).
-        scope: The name under which an external store should compare tokens (P3).
+        scope: The name under which an external store should compare tokens (P3). Each slot
+            has its own, so that the holders of a semaphore do not fence each other out.
         lost: An event that is set, and never cleared, when the work must stop or the lease is
             released.
     """
@@ -135,6 +144,7 @@ class Lease:
         return loss is not None and loss.cause is cause
 
     def _stop(self, loss: Loss) -> None:
+        """Make the lease unusable. If it already is, the earlier cause stays."""
         if not self._loss():
             self._lose(loss)
 
@@ -150,6 +160,7 @@ class Lease:
             log(logging.WARNING, "%s", self._error(loss))
 
     def _update(self, state: Message, sent: float) -> None:
+        """Apply a response that lists the lease. An old one never shortens it."""
         if not self._loss():
             self._deadline = max(self._deadline, _local_deadline(state, sent))
         if state.get("revoked"):
@@ -171,6 +182,12 @@ def leases_by_token(response: Message) -> dict[tuple[str, int], Message]:
 
 
 def _local_deadline(state: Message, sent: float) -> float:
+    """Return a local time before which the service will not expire a lease.
+
+    The service measured the remaining time after the request was sent, so counting from then errs
+    on the safe side. Counting from the response would add its delay, which has no bound. The factor
+    allows for a service whose clock runs 0.1% faster.
+    """
     return sent + 0.999 * parse_duration(state.get("remaining", "0s"))
 
 

@@ -69,7 +69,7 @@ class Lock:
         return f"Lock({', '.join(arguments)})"
 
     def _message(self, no_wait: bool) -> Message:
-        """Return this lock as a Claim, whose fields an AcquireRequest has too. It omits defaults."""
+        """Return this lock as a Claim, whose fields an AcquireRequest has too. Omit defaults."""
         fields = {
             "lock": self.name,
             "mode": self.shared and "MODE_SHARED",

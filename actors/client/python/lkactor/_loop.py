@@ -30,7 +30,10 @@ _Task = Coroutine[Any, Any, None]
 
 
 class _Loop:
-    """The queues hold a few entries for each session and call, so the quotas limit them."""
+    """The event loop of one process.
+
+    Its queues hold a few entries for each session and call, so the quotas limit them.
+    """
 
     def __init__(self) -> None:
         self.thread = 0

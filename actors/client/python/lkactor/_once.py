@@ -1,4 +1,4 @@
-"""Recording that the work of a job with once has succeeded (N14)."""
+"""Recording that the work of a job with once has succeeded, so that later jobs skip it (N14)."""
 
 from ._clock import MAX_WAIT, Flag, Waiter, now
 from ._dispatcher import Call
@@ -31,7 +31,7 @@ class Record:
         self._finished.set()
 
     async def join(self, wait: Waiter) -> None:
-        """Wait until the call has ended, which must happen before the lock is released."""
+        """Wait until the call has ended, so that the next holder of the lock sees the record."""
         # The call gives up at its deadline, unless the background thread is stuck.
         deadline = self._deadline + MAX_WAIT
         while not self._finished.is_set() and now() < deadline:

@@ -17,7 +17,7 @@ DEFAULT_PORTS = {"http": 80, "https": 443}
 
 
 class Proxy:
-    """An HTTP proxy that opens tunnels with CONNECT. It looks up the names of the members itself."""
+    """An HTTP proxy that opens tunnels with CONNECT. It looks up the members' names itself."""
 
     def __init__(self, url: str) -> None:
         try:

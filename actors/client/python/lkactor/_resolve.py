@@ -97,7 +97,7 @@ class Host:
             lookup.done.set()
         return lookup
 
-    def patience(self) -> float:
+    def lookup_wait(self) -> float:
         """Return for how long after the start of a lookup a connection waits for its answer."""
         return LOOKUP_HEAD_START if self.addresses else LOOKUP_TIMEOUT
 

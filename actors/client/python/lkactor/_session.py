@@ -129,7 +129,7 @@ class Session:
     async def _complete_block(
         self, wait: Waiter, requests: tuple[Request, ...], leases: list[Lease], close: bool
     ) -> None:
-        """After a block has ended normally, check that it held its locks, and record its success."""
+        """Check that a block which ended normally has held its locks, and record its success."""
         held = unreleased(leases)
         for lease in held:
             lease.check()

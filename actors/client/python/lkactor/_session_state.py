@@ -122,7 +122,8 @@ class SessionState:
     def _new_leases(self, request: Request, result: Result, keepalives: KeepAliveRecord) -> list[Lease]:
         """Return the leases of a grant, in name order. The caller must hold the mutex."""
         granted = result.response["leases"] if len(request.locks) > 1 else [result.response["lease"]]
-        leases = [Lease(state, result.sent, self.ttl / 10, keepalives) for state in granted]
+        margin = self.ttl / 10  # for the work to stop before the deadline
+        leases = [Lease(state, result.sent, margin, keepalives) for state in granted]
         # If the caller was blocked since the grant, keepalives have extended the leases.
         extended = leases_by_token(self._last_keepalive.response)
         for lease in leases:
@@ -139,7 +140,7 @@ class SessionState:
         return errors.AlreadyHeldError(f"lock {lock!r} is already held by this session; {advice}")
 
     def _abort(self, error: errors.DeadlockError) -> None:
-        """Stop all leases, as the service has revoked a victim's. The caller must hold the mutex."""
+        """Stop the leases that a deadlock victim has lost. The caller must hold the mutex."""
         stop_leases(self._requests, Loss(Cause.DEADLOCK, str(error), error))
         self._aborts += 1
         if self._aborts == REPORT_ABORTS:

@@ -23,9 +23,9 @@ _POSTGRESQL_SCHEMA = """DO $$ BEGIN IF to_regclass('lkactor_fence') IS NULL THEN
 _SQLITE_SCHEMA = """CREATE TABLE IF NOT EXISTS lkactor_fence (
     scope BLOB NOT NULL PRIMARY KEY, token INTEGER NOT NULL CHECK (token >= 0)) WITHOUT ROWID"""
 _PSYCOPG2_LEVELS = {1: "READ COMMITTED", 2: "REPEATABLE READ", 3: "SERIALIZABLE", 4: "READ UNCOMMITTED"}
-# Both statements lock the row until the transaction ends, so the check and the writes are one step
-# (P2). They update it even for an equal token, so that a transaction that has waited for the row
-# cannot continue with an old snapshot.
+# Both statements lock the row until the transaction ends, so no newer holder can write between the
+# check and the writes (P2). They update it even for an equal token, so that a transaction that has
+# waited for the row cannot continue with an old snapshot.
 _POSTGRESQL_RAISE = """INSERT INTO lkactor_fence AS f (scope, token) VALUES (%s, %s)
     ON CONFLICT (scope) DO UPDATE SET token = GREATEST(f.token, excluded.token) RETURNING token"""
 _SQLITE_RAISE = """INSERT INTO lkactor_fence (scope, token) VALUES (?, ?)

@@ -14,7 +14,7 @@ class LockState:
         name: The name of the lock.
         holders: The first 1,000 holders in token order, or fewer if their metadata is large.
         holder_count: The number of all holders.
-        waiters: The sessions in the queue, next in line first, and limited like holders.
+        waiters: The sessions in the queue, in queue order, and limited like holders.
         waiter_count: The number of all waiters.
         min_hold: The former holder whose minimum hold keeps the lock unavailable, if any (N10).
         size: The number of slots that an admin has stored, or None. 0 pauses the pool (N16).

@@ -60,7 +60,7 @@ class TCP:
         """Connect to the first address that accepts."""
         host = self._host
         lookup = host.look_up()
-        await self._wait_for_any([lookup.done], lookup.started + host.patience())
+        await self._wait_for_any([lookup.done], lookup.started + host.lookup_wait())
         moved = Flag() if lookup.done.is_set() else lookup.moved
         addresses = host.addresses_of(self._server)
         if not addresses:

@@ -1,4 +1,8 @@
-"""What differs between the threads, greenlets and asyncio tasks that use locks."""
+"""The threads, greenlets and asyncio tasks that use locks.
+
+This module identifies a caller, so that the client can tell when one would wait for itself. It also
+cancels a task that has lost a lease.
+"""
 
 import math
 import os
@@ -67,7 +71,7 @@ class Caller(NamedTuple):
         return self.suspends or (task is not None and not task.done())
 
 
-NOBODY = Caller(0, None, None, None, None, False)
+NOBODY = Caller(0, None, None, None, None, False)  # owns what belongs to no thread or task
 
 
 def current_caller(wait: Waiter) -> Caller:

@@ -17,7 +17,7 @@ from ._native import PerProcess
 from ._quota import PausedJobs
 from ._wire import Credentials
 
-DISTANT = 0.1  # the least latency at which the client checks its TTL
+DISTANT = 0.1  # seconds; the least latency at which the client checks its TTL
 # A TTL that survives a failover allows for this many seconds, and for this many round trips.
 SAFE_TTL_NEARBY = 9
 SAFE_TTL_ROUND_TRIPS = 12

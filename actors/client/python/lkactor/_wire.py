@@ -67,7 +67,7 @@ class Failure(NamedTuple):
     text: str
     retry_after: float = 0  # seconds; set if the service is overloaded
     from_member: bool = False  # rather than from the network or a proxy
-    quota_full: bool = False
+    quota_full: bool = False  # the request would fit once other sessions of the user have ended
 
 
 Outcomes = dict[int, Message | Failure]  # by index of the request

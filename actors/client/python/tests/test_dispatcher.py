@@ -44,12 +44,12 @@ def test_frozen_member_delays_the_first_lock_by_less_than_a_second(sim, ttl, del
     assert [connection.member for connection in sim.connections] == ["a", "b"]
 
 
-@pytest.mark.parametrize("ttl, patience", [(1, 0.25), (8, 1), (3600, 2)])
-def test_member_that_has_worked_gets_an_eighth_of_the_ttl(sim, ttl, patience):
+@pytest.mark.parametrize("ttl, retry_interval", [(1, 0.25), (8, 1), (3600, 2)])
+def test_member_that_has_worked_gets_an_eighth_of_the_ttl(sim, ttl, retry_interval):
     client = warm(sim, "abc", ttl=ttl)
     sim.always["a"] = FROZEN
     client.read("a", "k")
-    assert sim.times("Read") == about([0, patience])
+    assert sim.times("Read") == about([0, retry_interval])
     assert sim.route("Read") == "ab"
 
 
@@ -119,8 +119,8 @@ def test_late_success_of_a_former_member_does_not_bring_the_client_back(sim):
     assert sim.route("Release") == "b"
 
 
-@pytest.mark.parametrize("latency, patience", [(0.5, 1), (1.5, 3), (3, 4)])
-def test_patience_follows_the_latency_up_to_a_limit(sim, latency, patience):
+@pytest.mark.parametrize("latency, retry_interval", [(0.5, 1), (1.5, 3), (3, 4)])
+def test_retry_interval_follows_the_latency_up_to_a_limit(sim, latency, retry_interval):
     sim.always = dict.fromkeys("abc", Late(latency))
     client = sim.client("abc", ttl=8)
     client.read("a", "k")
@@ -128,7 +128,7 @@ def test_patience_follows_the_latency_up_to_a_limit(sim, latency, patience):
     sim.posts.clear()
     sim.always = {"a": FROZEN}
     client.read("a", "k")
-    assert gaps(sim.times("Read")) == about([patience])
+    assert gaps(sim.times("Read")) == about([retry_interval])
 
 
 def test_slow_cluster_does_not_make_keepalives_wait_beyond_a_quarter_of_the_ttl(sim):
@@ -142,7 +142,7 @@ def test_slow_cluster_does_not_make_keepalives_wait_beyond_a_quarter_of_the_ttl(
     assert gaps(sim.times("KeepAlive")) == about([2])  # and no third one while both are unanswered
 
 
-def test_patience_outlasts_one_fast_response(sim):
+def test_retry_interval_outlasts_one_fast_response(sim):
     sim.always = dict.fromkeys("abc", Late(3))
     client = sim.client("abc", ttl=8)
     client.read("a", "k")
@@ -154,7 +154,7 @@ def test_patience_outlasts_one_fast_response(sim):
     assert gaps(sim.times("Read"))[-1] == about(3)
 
 
-def test_patience_grows_with_each_retry_of_a_call(sim):
+def test_retry_interval_grows_with_each_retry_of_a_call(sim):
     client = warm(sim, ttl=8)
     sim.script["Read"] = [FROZEN] * 3
     client.read("a", "k")
@@ -327,7 +327,7 @@ def test_rejected_client_waits_for_a_member_that_is_down(sim):
     client = sim.client("ab")
     client.read("a", "k")
 
-    # The credentials have worked, so the member that rejects them is to blame.
+    # The credentials have worked, so the member that rejects them is misconfigured.
     sim.always["b"] = FROZEN
     pytest.raises(lkactor.UnavailableError, client.read, "a", "k")
 

@@ -145,7 +145,7 @@ def test_lookup_of_a_parent_process_is_not_joined(sim):
         (Late(0, OSError("no such host")), 5, "DNS failed: lookup of localhost: no such host"),
     ],
 )
-def test_error_blames_the_dns(sim, call, dns, timeout, text):
+def test_error_names_the_dns(sim, call, dns, timeout, text):
     sim.dns = dns
     pytest.raises(lkactor.UnavailableError, call, sim.client(connect_timeout=timeout)).match(f": {text}$")
 
@@ -158,7 +158,7 @@ def test_error_names_the_dns_and_the_last_known_address(sim):
     pytest.raises(lkactor.UnavailableError, client.read, "a", "k").match("DNS is slow.*last known address: refused")
 
 
-def test_lost_lease_blames_the_dns(sim):
+def test_lost_lease_names_the_dns(sim):
     with pytest.raises(lkactor.LeaseLostError, match="DNS is slow"), sim.client("abc").lock("a"):
         sim.dns = Late(NEVER)
         sim.ip = NEW_IP
@@ -166,7 +166,7 @@ def test_lost_lease_blames_the_dns(sim):
         sim.run(14)
 
 
-def test_lost_lease_blames_the_dns_after_another_error(sim):
+def test_lost_lease_names_the_dns_after_another_error(sim):
     with pytest.raises(lkactor.LeaseLostError, match="NOT_LOGGED; .*DNS is slow"), sim.client("abc").lock("a"):
         sim.dns = Late(NEVER)
         sim.ip = NEW_IP
@@ -184,7 +184,7 @@ def test_error_names_an_address_that_did_not_resolve_although_the_call_failed_el
     error.match(": OpenSession at localhost:97: NOT_LOGGED; localhost:98: DNS failed: .* try again$")
 
 
-def test_error_does_not_blame_the_dns_for_a_member_that_is_connected(sim):
+def test_error_does_not_name_the_dns_for_a_member_that_is_connected(sim):
     client = sim.client(connect_timeout=2)
     client.read("a", "k")
     sim.dns = Late(NEVER)

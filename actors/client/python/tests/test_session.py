@@ -269,7 +269,7 @@ def test_revoked_lease_is_held_until_its_last_deadline(sim, session):
     assert sim.times("Release") == about([4 + EXPIRY])
 
 
-def test_loss_after_a_stall_blames_uwsgi_without_threads(sim, client, monkeypatch):
+def test_loss_after_a_stall_names_uwsgi_without_threads(sim, client, monkeypatch):
     monkeypatch.setitem(sys.modules, "uwsgi", SimpleNamespace(has_threads=0))
     with lost("unless you set enable-threads$"), client.lock("a"):
         sim.time += 60
@@ -297,7 +297,7 @@ def test_keepalives_go_on_after_a_final_error_and_log_it_once(sim, session, capl
     ]
 
 
-def test_expiry_does_not_blame_what_happened_before_the_last_success(sim, client):
+def test_expiry_does_not_report_what_happened_before_the_last_success(sim, client):
     sim.script["KeepAlive"] = [Reject("NOT_LOGGED"), None]
     sim.always["KeepAlive"] = SILENT
     with lost("succeeded 10.8 s earlier; the later ones failed: localhost:97: no response$"), client.lock("a") as lease:
