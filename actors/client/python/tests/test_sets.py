@@ -140,7 +140,7 @@ def test_cost_of_a_wide_job_is_linear(sim, in_session):
         def trace(frame, event, _):
             nonlocal lines
             lines += 1
-            return trace if frame.f_code.co_filename.endswith("_session.py") else None
+            return trace if frame.f_globals.get("__package__") == "simulated" else None
 
         client = sim.client()
         previous = sys.gettrace()
