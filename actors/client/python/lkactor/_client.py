@@ -14,15 +14,16 @@ from ._clock import Waiter, now, run, wait_blocking
 from ._decorator import Decorator, SkippingDecorator, check_not_bare, decorate, lock_for_call
 from ._dispatcher import Call
 from ._lease import Lease
-from ._lock import Lock, check_seconds, in_name_order
+from ._lock import Lock, Options, check_seconds, in_name_order
 from ._loop import check_can_call
 from ._native import uwsgi_blocks_threads
 from ._quota import QuotaWait
-from ._session import Options, Session, only_lease
+from ._session import Session, only_lease
+from ._session_state import SessionState
 from ._state import LockState, lock_state
 from ._tasks import NOBODY, Caller, current_caller, enclosing
 from ._transport import Transport
-from ._wire import Message, duration
+from ._wire import Message
 from .errors import Error
 
 _File = str | os.PathLike[str] | None
@@ -37,8 +38,8 @@ class Client:
 
     Threads, tasks, greenlets and forked children can share a client, and it can be pickled. It uses
     TLS if ca or cert is set, or if an address is not on loopback. HTTPS_PROXY and NO_PROXY apply.
-    Unusable addresses and files raise ValueError or OSError. Under uWSGI without enable-threads,
-    creating a client issues a RuntimeWarning.
+    Unusable addresses, proxies and files raise ValueError or OSError, and SOCKS is not supported.
+    Under uWSGI without enable-threads, creating a client issues a RuntimeWarning.
 
     Args:
         server: Comma-separated host:port list (LKACTOR_SERVER, default 127.0.0.1:7411).
@@ -250,7 +251,7 @@ class Client:
         return lease
 
     def session(self) -> Block[Session]:
-        """Keep a session open for the duration of a with or async with block (N3).
+        """Keep a session open for the duration of a with or async with block.
 
         If other threads or tasks still hold its locks at the end, their leases are lost, and the
         session waits up to 5 s for their blocks to end. After that it raises Error, and is left to
@@ -285,6 +286,7 @@ class Client:
 
     @scope
     async def _hold(self, wait: Waiter, options: Options, name: str = "") -> AsyncIterator[dict[str, Lease]]:
+        """Hold locks in a new session. While a quota is full, pause and try with another one."""
         owner = current_caller(wait) if options.owned else NOBODY
         paused = self._transport.paused_jobs
         quota = QuotaWait(paused.get(), options.timeout)
@@ -309,26 +311,28 @@ class Client:
 
     @scope
     async def _open_shared(self, wait: Waiter) -> AsyncIterator[Session]:
+        """Like _open, but stop the blocks of other threads and tasks before the close."""
         async with self._open(wait, current_caller(wait)) as session:
             try:
                 with enclosing():
                     yield session
             finally:
-                stopped = await session._stop_blocks(wait, current_caller(wait))
+                stopped = await session._state.stop_blocks(wait, current_caller(wait))
             if not stopped:
                 raise Error(f"session {session.id} is left to expire, because a block is still using its locks")
 
     @scope
     async def _open(self, wait: Waiter, owner: Caller, name: str = "") -> AsyncIterator[Session]:
+        """Keep a session open during a block."""
         metadata = {"host": socket.gethostname(), "pid": str(os.getpid())} | self._metadata
-        body = {"name": self._name or name or self._script, "ttl": duration(self._ttl), "metadata": metadata}
-        session = Session(self._transport, self._ttl, self._connect_timeout, owner)
+        state = SessionState(self._transport, self._name or name or self._script, self._ttl, self._connect_timeout)
+        session = Session(state, owner)
         try:
-            await session._open(wait, body)
+            await session._lifecycle.open(wait, metadata)
             yield session
         finally:
-            session._ended = True  # closes the session even if the next call is interrupted
-            await session._close(wait)
+            state.ended = True  # closes the session even if the next call is interrupted
+            await session._lifecycle.close(wait)
 
 
 def _path(file: _File, variable: str) -> str:

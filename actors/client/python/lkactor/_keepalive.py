@@ -1,75 +1,81 @@
-"""What is needed to explain why keepalives did not extend a lease in time."""
+"""Sending the keepalives of a session."""
 
-import logging
-from collections.abc import Callable
+import math
 
-from ._clock import Flag, now
-from ._log import log
-from ._loop import MAX_SLEEP, wait_in_background
-from ._native import uwsgi_blocks_threads
+from . import errors
+from ._clock import now
+from ._dispatcher import MAX_BACKOFF, Call
+from ._keepalive_record import KeepAliveRecord
+from ._loop import start
+from ._session_state import SessionState
+
+MAX_KEEPALIVE_INTERVAL = 5.0
+KEEPALIVE_BATCHES = 4  # per interval, for all sessions of a client
 
 
-class KeepAliveRecord:
-    """The outcome of a session's recent keepalives. Only the background thread changes it.
+class KeepAliveSender:
+    """Extends a session until it ends, on the background thread.
 
-    Attributes:
-        latency: How long the last successful keepalive, or OpenSession, took.
-        unexpected: The last unexpected exception since a keepalive has succeeded.
+    It never gives up by itself. The session may survive an outage and keep its queue position, and
+    each lease has a deadline of its own that protects the work.
     """
 
-    def __init__(self, ttl: float, opened: float, problem: Callable[[str], str]) -> None:
-        self.latency = now() - opened
-        self.unexpected: Exception | None = None
-        self._problem = problem  # adds what is wrong with each address to the last error
-        self._succeeded = opened
-        self._error = ""
-        self._max_sleep = min(MAX_SLEEP, ttl / 3)
-        self._wake_at = opened + self._max_sleep
-        self._longest_delay = 0.0
-        self._stall = ttl / 10  # a longer delay is worth reporting
+    def __init__(self, state: SessionState) -> None:
+        self.record = KeepAliveRecord(state.ttl, now(), state.transport.problem)
+        self._state = state
+        self._poll: Call | None = None  # the latest that can replace keepalives
 
-    async def wait(self, flag: Flag, deadline: float) -> None:
-        """The waiter of the keepalive task. It records how late the task wakes."""
-        self._wake_at = max(now(), min(deadline, now() + self._max_sleep))
-        await wait_in_background(flag, self._wake_at)
-        self._longest_delay = max(self._longest_delay, now() - self._wake_at)
+    def start(self, opened: float) -> None:
+        """Begin to send keepalives. opened is when the successful OpenSession was sent."""
+        self.record = KeepAliveRecord(self._state.ttl, opened, self._state.transport.problem)
+        start(self._run, opened)
 
-    def failed(self, error: str) -> None:
-        if not self._error:
-            log(logging.WARNING, "a keepalive failed: %s", error)
-        self._error = error
+    def offer_poll(self, poll: Call) -> None:
+        """Let a poll replace keepalives if that is safe, to leave their capacity to the holders."""
+        # Only keepalives reveal a revoked lease, or a grant that was lost early in a long poll.
+        if self._state.has_one_request() and poll.poll <= MAX_KEEPALIVE_INTERVAL:
+            self._poll = poll
 
-    def failed_unexpectedly(self, exception: Exception) -> None:
-        if not self.unexpected:
-            log(logging.ERROR, "a keepalive failed unexpectedly", exception=exception)
-        self.unexpected = exception
-        self._error = repr(exception)
+    async def _run(self, opened: float) -> None:
+        state = self._state
+        record = self.record
+        due = self._due_after(opened)
+        while await self._wait_until_due(due):
+            try:
+                call = Call("KeepAlive", {"sessionId": state.id}, failed=record.failed)
+                result = await state.call(record.wait, call, math.inf)
+                state.apply_keepalive(result)
+                record.succeeded(result.sent)
+                due = self._due_after(result.sent)
+                continue
+            except errors.SessionEndedError:
+                return
+            except errors.Error as e:
+                record.failed(str(e))
+            except Exception as e:
+                record.failed_unexpectedly(e)
+            due = now() + min(state.ttl / 8, MAX_BACKOFF)
 
-    def succeeded(self, sent: float) -> None:
-        self.latency = now() - sent
-        self._extended(sent)
+    async def _wait_until_due(self, due: float) -> bool:
+        """Wait until a keepalive is due, which polls postpone. False means the session ended."""
+        while True:
+            changed = self._state.changed
+            if self._state.ended:
+                return False
+            wake_at = due
+            poll = self._poll
+            if poll and poll.parked_at > -math.inf:
+                # A parked poll has extended the session (N5). The next one needs time to be parked.
+                self.record.polled(poll.parked_at)
+                grace = 0 if poll.done else poll.poll / 2
+                wake_at = max(due, self._due_after(poll.parked_at + grace))
+            if now() >= wake_at:
+                return True
+            await self.record.wait(changed, wake_at)
 
-    def polled(self, sent: float) -> None:
-        """Record a poll that has taken the place of a keepalive."""
-        if sent > self._succeeded:
-            self._extended(sent)
-
-    def _extended(self, sent: float) -> None:
-        if self._error:
-            log(logging.INFO, "keepalives have resumed")
-        self.unexpected = None
-        self._succeeded = sent
-        self._error = ""
-        self._longest_delay = 0
-
-    def describe_gap(self) -> str:
-        """Say when the last keepalive succeeded, and why none has since."""
-        text = f"the last keepalive succeeded {now() - self._succeeded:.1f} s earlier"
-        delay = max(self._longest_delay, now() - self._wake_at)
-        if delay > self._stall:
-            text += f"; this process was stalled for at least {delay:.1f} s, or a call held the GIL"
-            if uwsgi_blocks_threads():
-                text += ", as uWSGI does between requests unless you set enable-threads"
-            if not self._error:
-                return text
-        return f"{text}; the later ones failed: {self._problem(self._error)}"
+    def _due_after(self, sent: float) -> float:
+        """Return when the next keepalive is due. It is rounded down, to share a batch."""
+        interval = min(self._state.ttl / 3, MAX_KEEPALIVE_INTERVAL)
+        step = interval / KEEPALIVE_BATCHES
+        phase = self._state.transport.phase
+        return (math.floor((sent + interval) / step - phase) + phase) * step

@@ -250,7 +250,7 @@ def test_keepalive_that_neither_extends_nor_ends_a_lease(sim, client, response):
     ],
 )
 def test_keepalive_that_ends_a_lease(sim, client, caplog, monkeypatch, response, text):
-    monkeypatch.setattr(simulated._session, "REPORT_RUNNING_AFTER", NEVER)
+    monkeypatch.setattr(simulated._watchdog, "REPORT_RUNNING_AFTER", NEVER)
     caplog.set_level(logging.DEBUG, "lkactor")
     sim.script["KeepAlive"] = [response]
     with lost(text) as e, client.lock("a") as lease:
@@ -269,7 +269,7 @@ def test_revoked_lease_is_held_until_its_last_deadline(sim, session):
     assert sim.times("Release") == about([4 + EXPIRY])
 
 
-def test_loss_after_a_stall_blames_uwsgi_without_threads(sim, client, monkeypatch):
+def test_loss_after_a_stall_names_uwsgi_without_threads(sim, client, monkeypatch):
     monkeypatch.setitem(sys.modules, "uwsgi", SimpleNamespace(has_threads=0))
     with lost("unless you set enable-threads$"), client.lock("a"):
         sim.time += 60
@@ -297,7 +297,7 @@ def test_keepalives_go_on_after_a_final_error_and_log_it_once(sim, session, capl
     ]
 
 
-def test_expiry_does_not_blame_what_happened_before_the_last_success(sim, client):
+def test_expiry_does_not_report_what_happened_before_the_last_success(sim, client):
     sim.script["KeepAlive"] = [Reject("NOT_LOGGED"), None]
     sim.always["KeepAlive"] = SILENT
     with lost("succeeded 10.8 s earlier; the later ones failed: localhost:97: no response$"), client.lock("a") as lease:
@@ -751,7 +751,7 @@ def test_lease_that_is_missing_at_the_close_is_lost_only_before_its_deadline(sim
     sim.always["CloseSession"] = Late(1, {"closed": True})
     start = sim.time
     enter(client.lock("b"))
-    assert sim.time - start < simulated._session.CLEANUP_TIMEOUT  # the response has arrived
+    assert sim.time - start < simulated._cleanup.CLEANUP_TIMEOUT  # the response has arrived
 
 
 def test_close_reports_an_expiry_only_if_all_leases_have_expired(sim, client):
