@@ -18,10 +18,6 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// A lease's context is canceled a margin before its deadline. The margin is a twentieth of the
-// lease's duration, but at most maxMargin.
-const maxMargin = 250 * time.Millisecond
-
 // A Token is a fencing token: a positive 64-bit integer that increases with every grant of a lock.
 // The stores of package fence take the same type.
 type Token = lease.Token
@@ -47,13 +43,6 @@ type Lease struct {
 	timedOut bool // it is lost because it was not extended in time (N7)
 	released bool // it has been released or abandoned
 	kept     bool // see keepUntilClose
-}
-
-// localDeadline returns the deadline of l on the local clock. The service does not expire l before
-// that time, even if the service's clock runs 0.1% faster (step 4).
-func localDeadline(l *pb.Lease, sent time.Time) time.Time {
-	remaining := l.GetRemaining().AsDuration()
-	return sent.Add(remaining - remaining/1000)
 }
 
 // addLeases starts tracking the leases that request seq has been granted for claims, which are in
@@ -137,31 +126,6 @@ func (l *Lease) Scope() string {
 // [context.Cause] matches [ErrLeaseLost].
 func (l *Lease) Context() context.Context { return l.ctx }
 
-// Deadline returns the earliest time at which the lease can expire. A release or a forced
-// revocation can end it sooner. Keepalives extend the deadline until the lease's context is
-// canceled.
-//
-// The client uses Go's monotonic clock, which on some systems stops while the machine is suspended.
-func (l *Lease) Deadline() time.Time {
-	l.session.mu.Lock()
-	defer l.session.mu.Unlock()
-	return l.deadline
-}
-
-// nextExtensionIfBelow returns a channel that is closed when the deadline next moves, or nil if the
-// lease has at least d left.
-func (l *Lease) nextExtensionIfBelow(d time.Duration) <-chan struct{} {
-	l.session.mu.Lock()
-	defer l.session.mu.Unlock()
-	if time.Until(l.deadline) >= d {
-		return nil
-	}
-	if l.extended == nil {
-		l.extended = make(chan struct{})
-	}
-	return l.extended
-}
-
 // Renew extends a lease that was acquired with [ExpireAfter], so that it expires ttl from now. ttl
 // must be between 1 ms and 24 h. Renew never shortens a lease, and has no effect on other leases.
 // It does not wait for a pending Acquire. If the lease is lost first, Renew returns [ErrLeaseLost].
@@ -208,157 +172,7 @@ func (s *Session) learnRevocationCause(ctx context.Context) {
 	s.reconcile(r.GetKeepAlive(), r.Sent)
 }
 
-// Release cancels the lease's context and passes the lock on. Call it for a lost lease too: a
-// revoked lease blocks the lock until it is released or expires.
-//
-// If the lease is in a [Group] and is not known to be lost, it leaves the group, whose work goes
-// on. Stop using what the lock protects first. Inside [Client.WithLock], which has no other lease,
-// Release also cancels the function's context.
-//
-// Release returns [ErrLeaseLost] if the lease is known to have been lost first, in which case the
-// work may have been unprotected. After any other error, including the cancellation of ctx, the
-// release continues in the background. A forced revocation since the last keepalive goes unnoticed;
-// see [Session.Close].
-//
-// Only the first call of Release or Abandon has an effect. A deferred Abandon therefore applies
-// unless the function has called Release, even inside [Client.WithLock].
-//
-// A lease with [Once] is held until its work ends. Until then, Release and Abandon return
-// [ErrInvalidArgument] and have no effect.
-func (l *Lease) Release(ctx context.Context) error { return l.releaseEarly(ctx, false) }
-
-// Abandon is like Release, but leaves no minimum hold (see [MinHold]). Use it if the work never
-// started.
-func (l *Lease) Abandon(ctx context.Context) error { return l.releaseEarly(ctx, true) }
-
-func (l *Lease) releaseEarly(ctx context.Context, skipMinHold bool) error {
-	if l.once != "" && l.ctx.Err() == nil {
-		return fmt.Errorf("release %q: %w: a lock with Once is held until the work ends", l.Lock(), ErrInvalidArgument)
-	}
-	return l.release(ctx, skipMinHold)
-}
-
-func (l *Lease) release(ctx context.Context, skipMinHold bool) error {
-	s := l.session
-	s.mu.Lock()
-	if l.kept {
-		s.mu.Unlock()
-		return nil
-	}
-	l.checkExpiry()
-	l.leaveGroup()
-	l.stop(errReleased)
-	lost := l.lost
-	first := !l.released
-	l.released = true
-	tracked := l.remove()
-	// Even a lease that has ended may have a minimum hold to clear (N10).
-	needsRequest := tracked || skipMinHold
-	if !first || !needsRequest {
-		s.mu.Unlock()
-		return lost
-	}
-	req := l.queueRelease(skipMinHold)
-	s.mu.Unlock()
-
-	if err := s.sendRelease(ctx, req); err != nil && lost == nil {
-		return fmt.Errorf("release %q: %w", l.Lock(), err)
-	}
-	return lost
-}
-
-// sendRelease sends a request from s.cleanups that ends leases. If it returns an error, the request
-// is repeated in the background.
-func (s *Session) sendRelease(ctx context.Context, req *pb.Request) error {
-	err := s.cleanUp(ctx, req)
-	if err != nil && context.Cause(ctx) == errReleased {
-		// The caller has passed the context of its work, which the release itself has canceled.
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.closeTimeout())
-		defer cancel()
-		err = s.cleanUp(ctx, req)
-	}
-	if err == nil || s.ctx.Err() != nil {
-		return nil
-	}
-	s.cleanUpInBackground(req)
-	return err
-}
-
-// Expire treats the lease as if its time were up, unless it is already lost or released. It is for
-// a caller that needs longer to stop its work than [Lease.Context] allows, and so watches
-// [Lease.Deadline] itself. The context's cause then says why the lease was not extended, and the
-// service records an expiry. The lock stays held until its release or its deadline.
-func (l *Lease) Expire() {
-	l.session.mu.Lock()
-	defer l.session.mu.Unlock()
-	l.expire()
-}
-
-// onTimer cancels the lease's context shortly before the deadline and releases the lease at the
-// deadline, unless it is kept (step 7). If the deadline has moved, it only resets the timer.
-func (l *Lease) onTimer() {
-	s := l.session
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.leases[l.Lock()] != l {
-		return
-	}
-	l.checkExpiry()
-	switch left := time.Until(l.deadline); {
-	case l.ctx.Err() == nil:
-		l.timer.Reset(left - l.margin)
-	case left > 0:
-		l.timer.Reset(left)
-	case !l.kept:
-		l.remove()
-		req := l.queueRelease(false)
-		s.cleanUpInBackground(req)
-	}
-}
-
 // Callers of the following methods must hold session.mu.
-
-// update applies a response that lists the lease (steps 5 and 8).
-func (l *Lease) update(state *pb.Lease, sent time.Time) {
-	deadline := localDeadline(state, sent)
-	if deadline.After(l.deadline) && l.ctx.Err() == nil {
-		l.deadline = deadline
-		if l.extended != nil {
-			close(l.extended)
-			l.extended = nil
-		}
-	}
-	if state.GetRevoked() {
-		l.lose(ErrRevoked)
-	}
-}
-
-// usable returns the time until the holder must stop.
-func (l *Lease) usable() time.Duration { return time.Until(l.deadline) - l.margin }
-
-// checkExpiry marks the lease lost if its time is up. Callers cannot rely on the timer for that,
-// because it may fire late after the process has stalled.
-func (l *Lease) checkExpiry() {
-	if l.usable() <= 0 {
-		l.expire()
-	}
-}
-
-func (l *Lease) expire() {
-	if l.ctx.Err() != nil {
-		return
-	}
-	s := l.session
-	// Keepalives may have resumed between the timeout and its discovery.
-	cause := cmp.Or(s.describeGap(), s.keepAlive.previousGap, "it was not extended in time")
-	sessionDeadline := s.keepAlive.succeeded.Add(s.ttl)
-	sessionHasTime := sessionDeadline.Sub(l.deadline) > s.ttl/stallFraction
-	if l.ownTTL && sessionHasTime {
-		cause = "the time of ExpireAfter passed without a successful Renew"
-	}
-	l.timedOut = true
-	l.lose(errors.New("expired: " + cause))
-}
 
 // findIn returns the state of the lease in a list that is in lock-name order, or nil.
 func (l *Lease) findIn(states []*pb.Lease) *pb.Lease {
@@ -413,24 +227,6 @@ func (l *Lease) logLoss(cause error) {
 	s.client.log.Log(s.ctx, level, "lease lost", "session", s.name, "lock", l.Lock(), "token", l.Token(), "cause", cause)
 }
 
-// leaveGroup takes the lease out of its group, unless it has been stopped. A lost lease must stay,
-// because the group reports the losses of its members.
-func (l *Lease) leaveGroup() {
-	g := l.group
-	if g == nil || g.single || l.ctx.Err() != nil {
-		return
-	}
-	i, _ := searchLeases(g.leases, l.Lock())
-	g.leases = slices.Delete(g.leases, i, i+1)
-	l.group = nil
-	if l.minHold {
-		if g.minHolds == nil {
-			g.minHolds = make(map[string]*Lease)
-		}
-		g.minHolds[l.Lock()] = l
-	}
-}
-
 // stop cancels the contexts of the lease and its group.
 func (l *Lease) stop(cause error) {
 	l.cancel(cause)
@@ -447,19 +243,4 @@ func (l *Lease) remove() bool {
 	delete(l.session.leases, l.Lock())
 	l.timer.Stop()
 	return true
-}
-
-// queueRelease adds a Release request to the session's cleanups. The caller must send it.
-func (l *Lease) queueRelease(skipMinHold bool) *pb.Request {
-	s := l.session
-	release := &pb.ReleaseRequest{
-		SessionId:   s.id,
-		Lock:        l.Lock(),
-		Token:       l.granted.Token,
-		SkipMinHold: skipMinHold,
-		Expired:     l.timedOut,
-	}
-	req := &pb.Request{Op: &pb.Request_Release{Release: release}}
-	s.addCleanup(req)
-	return req
 }

@@ -2,7 +2,6 @@ package transport
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -12,7 +11,6 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/internal/timing"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
-	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
 // The usual range of the time after which an attempt without a response is retried.
@@ -22,15 +20,6 @@ const (
 )
 
 const (
-	// A failed attempt is retried after a backoff that doubles within this range.
-	minBackoff = 5 * time.Millisecond
-	maxBackoff = 250 * time.Millisecond
-	// maxDoublings limits how often the pause after a refusal, or before a further route, doubles.
-	maxDoublings = 3
-	// maxOverloadPause limits the pause that an overloaded service can ask for.
-	maxOverloadPause = time.Minute
-	// After this many refusals, the client tries another member, which may have CPU to spare.
-	refusalsPerMember = 3
 	// attemptTimeout limits an attempt on a route, and a dial. It is generous, because a busy member
 	// accepts connections in order, so a new one would only be served later.
 	attemptTimeout = 20 * time.Second
@@ -39,9 +28,6 @@ const (
 	maxOverlap = 8
 	// writeTimeout is how long a member may be silent during a request that cannot be repeated.
 	writeTimeout = 10 * time.Second
-	// rejectionGrace is how long a call is retried while the endpoints reject the client, because
-	// credentials may be rotating or a proxy reloading.
-	rejectionGrace = 15 * time.Second
 )
 
 // A Reply is a response together with the send time of the attempt that it answers.
@@ -248,22 +234,6 @@ func (c *Call) attempt() {
 	}
 }
 
-// retryLater schedules the next attempt after attempt n has failed. The caller must hold mu.
-func (c *Call) retryLater(n int, err error) {
-	pause := min(backoff(n), c.retryAfter)
-	stay := isOverload(err) // a limit of this user, which another member has too
-	if least := min(retryAfterOf(err), maxOverloadPause); least > 0 {
-		// A refusal costs an overloaded service about as much as a keepalive, so the pause doubles.
-		c.refusals++
-		pause = timing.Jitter(least << min(c.refusals, maxDoublings))
-		stay = c.refusals%refusalsPerMember != 0
-	}
-	if c.race != nil {
-		c.race.repeat = stay
-	}
-	c.schedule(pause)
-}
-
 // begin returns the number of a new attempt, or 0 if the call is over or no attempt is due.
 func (c *Call) begin() int {
 	c.mu.Lock()
@@ -413,59 +383,4 @@ func (c *Call) schedule(d time.Duration) {
 	} else {
 		c.timer.Reset(d)
 	}
-}
-
-// finalError returns the error with which a failed attempt ends the call, or nil to retry. The
-// caller must hold mu.
-func (c *Call) finalError(err error, latest bool) error {
-	if hadNoEffect(err) || isOverload(err) {
-		return nil
-	}
-	detail, isRejection := errors.AsType[*pb.Error](err)
-	embedded := c.client.network == nil
-	stopped := detail.GetReason() == pb.Reason_REASON_STOPPED
-	unknown := !isRejection || detail.Reason == pb.Reason_REASON_OUTCOME_UNKNOWN
-	if stopped && embedded {
-		err = rejectedError{detail}
-	}
-
-	switch {
-	case (unknown || stopped) && !idempotent(c.req):
-		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
-	case unknown, stopped && !embedded: // another server can take over, unlike another engine
-		return nil
-	case isClientRejected(err) && !embedded:
-		// The latest attempt starts only once the earlier ones have had their time.
-		othersHadTheirTurn := c.race == nil || (latest && c.race.triedAll())
-		if !c.isRejected(err) || !othersHadTheirTurn {
-			return nil
-		}
-		if c.rejected.IsZero() {
-			c.rejected = time.Now()
-		}
-		if time.Since(c.rejected) < c.rejectionGrace {
-			return nil
-		}
-	}
-	return rejectedError{detail}
-}
-
-// isRejected reports whether err rejects the client, and is not just the opinion of a few endpoints.
-// The caller must hold mu.
-func (c *Call) isRejected(err error) bool {
-	return isClientRejected(err) && (c.race == nil || mostReject(c.client.network.currentEndpoints(), c.race.failures))
-}
-
-// idempotent reports whether req may be repeated after an unknown outcome (N12).
-func idempotent(req *pb.Request) bool {
-	return !request.Is(req, request.NotIdempotent)
-}
-
-// backoff returns a jittered delay to follow the nth failure, counting from 1.
-func backoff(n int) time.Duration {
-	d := minBackoff
-	for ; n > 1 && d < maxBackoff; n-- {
-		d = min(2*d, maxBackoff)
-	}
-	return timing.Jitter(d)
 }

@@ -3,7 +3,6 @@ package transport
 import (
 	"context"
 	"errors"
-	"time"
 
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
@@ -121,54 +120,6 @@ func rpcError(err error) error {
 		return notSent // without Connect's prefix
 	}
 	return err
-}
-
-// needsFailover reports whether another endpoint or a new connection might avoid err.
-func needsFailover(err error) bool {
-	if err == nil || retryAfterOf(err) > 0 {
-		return false
-	}
-	// The reason is unspecified if the error is not a rejection, such as a lost connection.
-	switch ReasonOf(err) {
-	case pb.Reason_REASON_UNSPECIFIED, pb.Reason_REASON_NOT_LOGGED, pb.Reason_REASON_OUTCOME_UNKNOWN,
-		pb.Reason_REASON_STOPPED, pb.Reason_REASON_UNAUTHENTICATED:
-		return true
-	}
-	return false
-}
-
-// isLeaderless reports whether err comes from a member that could not reach a leader.
-func isLeaderless(err error) bool {
-	reason := ReasonOf(err)
-	return needsFailover(err) && (reason == pb.Reason_REASON_NOT_LOGGED || reason == pb.Reason_REASON_OUTCOME_UNKNOWN)
-}
-
-// hadNoEffect reports whether err proves that the service has not acted on a request (A3).
-func hadNoEffect(err error) bool {
-	_, notSent := errors.AsType[notSentError](err)
-	return notSent || ReasonOf(err) == pb.Reason_REASON_NOT_LOGGED
-}
-
-// isRefusal reports whether a working service has turned a request away because it is busy.
-func isRefusal(err error) bool { return isOverload(err) || retryAfterOf(err) > 0 }
-
-// isClientRejected reports whether an endpoint rejected the client without examining the request.
-// That is usually a misconfiguration, but also happens while credentials rotate or a proxy reloads.
-func isClientRejected(err error) bool {
-	return ReasonOf(err) == pb.Reason_REASON_UNAUTHENTICATED || errors.Is(err, errIncompatible)
-}
-
-// isOverload reports whether err comes from a limit on concurrent work. A retry can succeed after
-// such an error, unlike after exceeding a quota on stored state.
-func isOverload(err error) bool {
-	detail, _ := errors.AsType[*pb.Error](err)
-	return detail.GetTransient()
-}
-
-// retryAfterOf returns how long an overloaded service has asked the client to wait, or 0.
-func retryAfterOf(err error) time.Duration {
-	detail, _ := errors.AsType[*pb.Error](err)
-	return detail.GetRetryAfter().AsDuration()
 }
 
 // encodedSize returns the size of req in bytes. It rejects a request that cannot be sent, which

@@ -1,0 +1,120 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// Release cancels the lease's context and passes the lock on. Call it for a lost lease too: a
+// revoked lease blocks the lock until it is released or expires.
+//
+// If the lease is in a [Group] and is not known to be lost, it leaves the group, whose work goes
+// on. Stop using what the lock protects first. Inside [Client.WithLock], which has no other lease,
+// Release also cancels the function's context.
+//
+// Release returns [ErrLeaseLost] if the lease is known to have been lost first, in which case the
+// work may have been unprotected. After any other error, including the cancellation of ctx, the
+// release continues in the background. A forced revocation since the last keepalive goes unnoticed;
+// see [Session.Close].
+//
+// Only the first call of Release or Abandon has an effect. A deferred Abandon therefore applies
+// unless the function has called Release, even inside [Client.WithLock].
+//
+// A lease with [Once] is held until its work ends. Until then, Release and Abandon return
+// [ErrInvalidArgument] and have no effect.
+func (l *Lease) Release(ctx context.Context) error { return l.releaseEarly(ctx, false) }
+
+// Abandon is like Release, but leaves no minimum hold (see [MinHold]). Use it if the work never
+// started.
+func (l *Lease) Abandon(ctx context.Context) error { return l.releaseEarly(ctx, true) }
+
+func (l *Lease) releaseEarly(ctx context.Context, skipMinHold bool) error {
+	if l.once != "" && l.ctx.Err() == nil {
+		return fmt.Errorf("release %q: %w: a lock with Once is held until the work ends", l.Lock(), ErrInvalidArgument)
+	}
+	return l.release(ctx, skipMinHold)
+}
+
+func (l *Lease) release(ctx context.Context, skipMinHold bool) error {
+	s := l.session
+	s.mu.Lock()
+	if l.kept {
+		s.mu.Unlock()
+		return nil
+	}
+	l.checkExpiry()
+	l.leaveGroup()
+	l.stop(errReleased)
+	lost := l.lost
+	first := !l.released
+	l.released = true
+	tracked := l.remove()
+	// Even a lease that has ended may have a minimum hold to clear (N10).
+	needsRequest := tracked || skipMinHold
+	if !first || !needsRequest {
+		s.mu.Unlock()
+		return lost
+	}
+	req := l.queueRelease(skipMinHold)
+	s.mu.Unlock()
+
+	if err := s.sendRelease(ctx, req); err != nil && lost == nil {
+		return fmt.Errorf("release %q: %w", l.Lock(), err)
+	}
+	return lost
+}
+
+// sendRelease sends a request from s.cleanups that ends leases. If it returns an error, the request
+// is repeated in the background.
+func (s *Session) sendRelease(ctx context.Context, req *pb.Request) error {
+	err := s.cleanUp(ctx, req)
+	if err != nil && context.Cause(ctx) == errReleased {
+		// The caller has passed the context of its work, which the release itself has canceled.
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.closeTimeout())
+		defer cancel()
+		err = s.cleanUp(ctx, req)
+	}
+	if err == nil || s.ctx.Err() != nil {
+		return nil
+	}
+	s.cleanUpInBackground(req)
+	return err
+}
+
+// Callers of the following methods must hold session.mu.
+
+// leaveGroup takes the lease out of its group, unless it has been stopped. A lost lease must stay,
+// because the group reports the losses of its members.
+func (l *Lease) leaveGroup() {
+	g := l.group
+	if g == nil || g.single || l.ctx.Err() != nil {
+		return
+	}
+	i, _ := searchLeases(g.leases, l.Lock())
+	g.leases = slices.Delete(g.leases, i, i+1)
+	l.group = nil
+	if l.minHold {
+		if g.minHolds == nil {
+			g.minHolds = make(map[string]*Lease)
+		}
+		g.minHolds[l.Lock()] = l
+	}
+}
+
+// queueRelease adds a Release request to the session's cleanups. The caller must send it.
+func (l *Lease) queueRelease(skipMinHold bool) *pb.Request {
+	s := l.session
+	release := &pb.ReleaseRequest{
+		SessionId:   s.id,
+		Lock:        l.Lock(),
+		Token:       l.granted.Token,
+		SkipMinHold: skipMinHold,
+		Expired:     l.timedOut,
+	}
+	req := &pb.Request{Op: &pb.Request_Release{Release: release}}
+	s.addCleanup(req)
+	return req
+}
