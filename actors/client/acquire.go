@@ -56,7 +56,8 @@ func (s *Session) acquireOne(
 	return leases[0], nil
 }
 
-// An acquisition is one numbered request for a lock or a set (N15), with all its polls.
+// An acquisition is one numbered request, with all its polls. It is for one lock, or for a set of
+// locks that the service grants together (N15).
 type acquisition struct {
 	claims []Claim // at least one, in name order
 	wait   *wait
@@ -173,8 +174,12 @@ func (s *Session) nextSeq() uint64 {
 	return s.seq
 }
 
-// takeTurn waits until no acquire is in progress and all cleanups are acknowledged (step 3). If it
-// returns nil, the caller must end its turn by receiving from s.turn.
+// takeTurn waits until no acquire is in progress and all cleanups are acknowledged. The service
+// remembers only a session's last acquire, so a new one would withdraw the one in progress, and a
+// cancel that arrived after it would be rejected. An acquire that overtook the release of its lock
+// would fail with ALREADY_HELD.
+//
+// If takeTurn returns nil, the caller must end its turn by receiving from s.turn.
 func (s *Session) takeTurn(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return timing.ContextError(ctx)
@@ -195,8 +200,12 @@ func (s *Session) takeTurn(ctx context.Context) error {
 	return err
 }
 
-// awaitGrant polls until the request has a final status (steps 3 and 4). If it stops polling before
-// that, it cancels the request (step 9). It also returns the last response, if any.
+// awaitGrant polls until the request has a final status. All polls have the same number, so the
+// service takes them for retries, and the request keeps its position. awaitGrant also returns the
+// last response, if any.
+//
+// If it stops polling early, even after an error, it cancels the request. The service may still
+// grant that, and keepalives would then extend a lease that the application does not know about.
 func (s *Session) awaitGrant(ctx context.Context, a *acquisition) (_ []*Lease, last *pb.AcquireResponse, _ error) {
 	req := a.request(s.id, s.nextSeq())
 	final := false
@@ -299,8 +308,9 @@ func (s *Session) firstPollTimeout(ctx context.Context, atOnce bool) time.Durati
 // pollTimeout returns how long the service parks an acquire by default (A2).
 func (s *Session) pollTimeout() time.Duration { return min(s.ttl/3, maxPoll) }
 
-// sendPoll runs one Acquire call, which the service parks for at most the given time. The call is
-// retried early if a keepalive response shows that the request's status has changed (step 6).
+// sendPoll runs one Acquire call, which the service parks for at most the given time. It stores the
+// call in s.poll, so that a keepalive response can have it retried at once; see reconcile. A lost
+// grant would otherwise leave the lock unused until the poll is overdue.
 func (s *Session) sendPoll(ctx context.Context, req *pb.AcquireRequest, parked time.Duration) (transport.Reply, error) {
 	if parked < s.pollTimeout() && !req.NoWait {
 		req = proto.CloneOf(req)

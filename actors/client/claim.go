@@ -169,8 +169,8 @@ func inNameOrder(claims []Claim) ([]Claim, error) {
 	return slices.CompactFunc(claims, func(a, b Claim) bool { return a.lock == b.lock }), nil
 }
 
-// firstLock returns the lock that comes first in the order of a set: by limit, and then by name
-// (N15). claims must not be empty.
+// firstLock returns the lock that the service tries first for a set. It orders the locks by limit,
+// and then by name (N15). claims must not be empty.
 func firstLock(claims []Claim) string {
 	first := slices.MinFunc(claims, func(a, b Claim) int {
 		return cmp.Or(cmp.Compare(a.limit, b.limit), cmp.Compare(a.lock, b.lock))

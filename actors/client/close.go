@@ -131,7 +131,8 @@ func (s *Session) beginClose() (unverified []*Lease, expired bool, idle <-chan s
 	}
 	expired = len(timedOut) > 0 && len(timedOut) == len(s.leases)
 	if !expired {
-		// CloseSession has one cause for all leases, so report these expiries one by one (N7).
+		// Operators should see which leases have expired, but CloseSession can only say that of all
+		// or none. So release the expired ones separately (N7).
 		for _, l := range timedOut {
 			l.released = true
 			l.queueRelease(false)
@@ -176,8 +177,10 @@ func (s *Session) sendClose(expired bool) (*pb.CloseSessionResponse, error) {
 	return r.GetCloseSession(), err
 }
 
-// findLosses returns an error for each of the leases that is proven to have ended early (step 11).
-// resp is nil if the service has not responded.
+// findLosses returns an error for each of the leases that is proven to have ended early. The
+// response to CloseSession lists the leases that the session still had, so one that is missing
+// before its deadline was revoked by force. If that happened after the last keepalive, this is the
+// only way to learn of it. resp is nil if the service has not responded.
 func (s *Session) findLosses(leases []*Lease, resp *pb.CloseSessionResponse) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -8,12 +8,46 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// A holder must stop before the service expires its lease, even if no further response ever
+// arrives. So each lease has a local deadline, which is never later than the service's.
+//
+// The two clocks cannot be compared, so a response carries a duration: the time that remained when
+// the service timestamped the request. The client does not know when that was, only that it was
+// after the attempt was sent. It therefore counts from the send time:
+//
+//	          sent                    received         stop       deadline
+//	client  ───┬─────────────────────────┬──────────────┬───────────┬────────────▶
+//	            ╲                       ╱               └─ margin ──┘
+//	service ─────┬─────────────────────┴───────────────────────────────┬─────────▶
+//	         timestamp              response                        expiry
+//	             └───────────────────── remaining ─────────────────────┘
+//
+// Counting from the time of receipt would look simpler, and give the holder more time. But a
+// response can be delayed without limit, in the network or in a stalled process, and that deadline
+// would be late by the whole delay. The holder would go on working after the next one had been
+// granted the lock. With the send time, a delay only costs the holder some of its lease. Each
+// attempt of a call has its own send time, so the attempts that were lost before it cost nothing.
+//
+// There are two allowances. The deadline leaves out 0.1% of the remaining time, in case the
+// service's clock runs faster. And the lease's context is canceled a margin before the deadline, so
+// that the work has time to stop. Unless the holder releases the lease, the client does so only at
+// the deadline.
+//
+// A response that is late or out of order is harmless:
+//
+//   - A grant that arrives after its own stop time is not used. It does not prove that the lease is
+//     still held, so awaitGrant polls again for a response with a later send time.
+//   - An extension counts only if it moves the deadline forward. The service never moves an expiry
+//     back, so the latest deadline that any response has proved stays valid (N4).
+//   - Once the context is canceled, no response extends the lease. The service may still have it,
+//     but the work has been told to stop, and that cannot be undone.
+
 // A lease's context is canceled a margin before its deadline. The margin is a twentieth of the
 // lease's duration, but at most maxMargin.
 const maxMargin = 250 * time.Millisecond
 
-// localDeadline returns the deadline of l on the local clock. The service does not expire l before
-// that time, even if the service's clock runs 0.1% faster (step 4).
+// localDeadline returns the deadline of l on the local clock. sent is the send time of the attempt
+// whose response lists l.
 func localDeadline(l *pb.Lease, sent time.Time) time.Time {
 	remaining := l.GetRemaining().AsDuration()
 	return sent.Add(remaining - remaining/1000)
@@ -54,8 +88,10 @@ func (l *Lease) Expire() {
 	l.expire()
 }
 
-// onTimer cancels the lease's context shortly before the deadline and releases the lease at the
-// deadline, unless it is kept (step 7). If the deadline has moved, it only resets the timer.
+// onTimer cancels the lease's context shortly before the deadline. At the deadline it releases the
+// lease, because the session may have survived, and its keepalives would then hold the lock
+// forever. See keepUntilClose for the exception. If the deadline has moved, onTimer only resets the
+// timer.
 func (l *Lease) onTimer() {
 	s := l.session
 	s.mu.Lock()
@@ -78,7 +114,9 @@ func (l *Lease) onTimer() {
 
 // Callers of the following methods must hold session.mu.
 
-// update applies a response that lists the lease (steps 5 and 8).
+// update applies a response that lists the lease. It keeps the later deadline, because responses
+// can arrive out of order. It stops a revoked lease at once, although the service keeps that until
+// it is released or expires, so that the work can end before the next holder starts.
 func (l *Lease) update(state *pb.Lease, sent time.Time) {
 	deadline := localDeadline(state, sent)
 	if deadline.After(l.deadline) && l.ctx.Err() == nil {
@@ -104,6 +142,8 @@ func (l *Lease) checkExpiry() {
 	}
 }
 
+// expire marks the lease lost because its time is up, with a cause that says why it was not
+// extended. It does nothing if the lease is already lost or released.
 func (l *Lease) expire() {
 	if l.ctx.Err() != nil {
 		return

@@ -179,12 +179,14 @@ func (s *Session) cancelLastSet(leases []*Lease) *pb.Request {
 	case s.turn <- struct{}{}:
 		defer func() { <-s.turn }()
 	default:
-		return nil // another acquire is in progress, and would make the cancel stale (N6)
+		// Another acquire is in progress, and the service can cancel only the last one (N6).
+		return nil
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	set := slices.DeleteFunc(slices.Clone(leases), func(l *Lease) bool { return l.seq != s.seq || l.released })
-	// Only a release can report an expiry (N7), but leaving no minimum hold matters more.
+	// A cancel cannot tell the service that a lease has expired, so a set with such a lease needs
+	// separate releases (N7). If it has a minimum hold, clearing that matters more.
 	hasMinHold := slices.ContainsFunc(set, func(l *Lease) bool { return l.minHold })
 	for _, l := range set {
 		l.checkExpiry()

@@ -13,6 +13,13 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// A session sends a keepalive every third of its TTL, and at least every 5 s. Each response extends
+// the local deadlines of its leases, and shows which of them were revoked. A timer starts each
+// keepalive, so an idle session needs no goroutine.
+//
+// This file also records why keepalives were late, so that the error for an expired lease can tell
+// a stalled process from an unreachable service.
+
 const (
 	maxKeepAliveInterval = 5 * time.Second
 	maxKeepAlives        = 2048 // in progress, per client
@@ -177,7 +184,8 @@ func (s *Session) beginKeepAlive() bool {
 	return true
 }
 
-// sendKeepAlive sends one keepalive if it is due, and schedules the next (step 2).
+// sendKeepAlive sends one keepalive if it is due, and schedules the next. It does so even after an
+// error, because the session may survive an outage and keep its position in a queue.
 func (s *Session) sendKeepAlive() {
 	if !s.beginKeepAlive() {
 		return

@@ -36,7 +36,7 @@ type Lease struct {
 
 	// The remaining fields are guarded by session.mu.
 	deadline time.Time
-	timer    *time.Timer   // fires at deadline-margin, and again at deadline
+	timer    *time.Timer   // fires at deadline-margin, and again at deadline; see deadline.go
 	extended chan struct{} // created on demand
 	group    *Group        // or nil
 	lost     error
@@ -85,7 +85,8 @@ func (s *Session) addLeases(
 	}
 	for _, l := range leases {
 		if previous := s.leases[l.Lock()]; previous != nil {
-			// The service would have answered ALREADY_HELD if it still had that lease (N5).
+			// The service would have answered ALREADY_HELD if it still had the previous lease, so
+			// that one has ended (N5).
 			previous.ended()
 		}
 		l.ctx, l.cancel = context.WithCancelCause(parent)
@@ -109,7 +110,7 @@ func (l *Lease) Lock() string { return l.granted.Lock }
 func (l *Lease) Token() Token { return Token(l.granted.Token) }
 
 // Slot returns the lease's semaphore slot, counting from 0, if it was acquired with [Limit]. The
-// slot can reach or exceed that limit if an admin has stored a larger size (N16).
+// slot can reach or exceed that limit if an admin has stored a larger size.
 func (l *Lease) Slot() (slot int, ok bool) { return int(l.granted.GetSlot()), l.granted.Slot != nil }
 
 // Scope returns the name under which an external store should compare tokens: the name of the lock,
@@ -157,9 +158,9 @@ func (l *Lease) Renew(ctx context.Context, ttl time.Duration) error {
 	return l.lost
 }
 
-// learnRevocationCause sends a keepalive, whose response says whether an operator or a deadlock has
-// revoked a lease (step 8). Only a deadlock allows the job to start over. The wait is short,
-// because the job must stop in either case.
+// learnRevocationCause sends a keepalive, because the response to a Renew does not say whether an
+// operator or a deadlock has revoked a lease. Only a deadlock allows the job to start over. The
+// wait is short, because the job must stop in either case.
 func (s *Session) learnRevocationCause(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, s.retryAfter())
 	defer cancel()

@@ -37,9 +37,10 @@ func (l *Lease) MarkDone() error {
 // keepUntilClose prevents any release of the lease, even at its deadline, so that its lock passes
 // on only when the job closes its session.
 //
-// The record must reach the service before the next job is granted the lock (N14). An outage can
-// delay it beyond the local deadline, while the service still has the lease. A release would then
-// race with the record, and the next job would repeat the work if the release won.
+// The record must reach the service before the next job is granted the lock, because that job is
+// skipped only if its value is recorded by then (N14). An outage can delay the record beyond the
+// local deadline, while the service still has the lease. A release would then race with the record,
+// and the next job would repeat the work if the release won.
 func (l *Lease) keepUntilClose() {
 	l.session.mu.Lock()
 	defer l.session.mu.Unlock()

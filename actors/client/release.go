@@ -8,6 +8,11 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// A release has two parts. Locally it takes effect at once, and cancels the lease's context. The
+// request is then repeated until the service acknowledges it or the session ends, even if the
+// caller has stopped waiting. Otherwise the session's keepalives would extend a lease that no work
+// uses.
+
 // Release cancels the lease's context and passes the lock on. Call it for a lost lease too: a
 // revoked lease blocks the lock until it is released or expires.
 //

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	defaultSessionTTL = 15 * time.Second // N1
+	defaultSessionTTL = 15 * time.Second // what the service uses if a request has no TTL (N1)
 	// maxParallelCleanups limits the releases that one call sends at once.
 	maxParallelCleanups = 512
 )
@@ -38,7 +38,7 @@ type Session struct {
 	ctx    context.Context // canceled when the session ends
 	cancel context.CancelCauseFunc
 	base   context.Context // see leaseParent
-	turn   chan struct{}   // full while an acquire is in progress (step 3)
+	turn   chan struct{}   // full while an acquire is in progress; see takeTurn
 
 	closeOnce *closeOnce
 
@@ -184,7 +184,8 @@ func (s *Session) do(ctx context.Context, req *pb.Request) (transport.Reply, err
 	return s.run(ctx, s.client.transport.NewCall(s.ctx, req, retryAfter))
 }
 
-// run runs a call and ends the session if the service no longer has it (step 2).
+// run runs a call and ends the session if the service no longer has it. A timeout never ends the
+// session, because the service may keep it through an outage.
 func (s *Session) run(ctx context.Context, c *transport.Call) (transport.Reply, error) {
 	r, err := c.Run(ctx)
 	// Check c.Err() and not err. err can wrap the cause of ctx, and that cause may be the end of a
@@ -205,8 +206,10 @@ func (s *Session) endIfGone(rejection error) {
 	}
 }
 
-// reconcile applies a keepalive response, which may be older than the latest grant (steps 5, 6 and
-// 8). The caller must hold mu.
+// reconcile applies a keepalive response: it extends the leases that are listed, stops those that
+// were revoked or have ended, and repeats a poll that may have been lost. The response may be older
+// than the latest grant, so a lease that it omits has not necessarily ended. The caller must hold
+// mu.
 func (s *Session) reconcile(resp *pb.KeepAliveResponse, sent time.Time) {
 	lastSeq := resp.GetLastSeq()
 	lastStatus := resp.GetLastStatus()
@@ -235,8 +238,9 @@ func (s *Session) reconcile(resp *pb.KeepAliveResponse, sent time.Time) {
 	}
 }
 
-// checkDeadlock cancels all earlier leases if request seq made the session a deadlock victim
-// (step 8). The caller must hold mu.
+// checkDeadlock cancels all earlier leases if request seq made the session a deadlock victim,
+// because the service has then revoked them. Later leases are not affected: the session stays open,
+// and the response may be a late one. The caller must hold mu.
 func (s *Session) checkDeadlock(seq uint64, status pb.AcquireStatus) {
 	if status != pb.AcquireStatus_ACQUIRE_STATUS_DEADLOCK {
 		return

@@ -16,6 +16,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
 
+// Concurrent requests share Batch RPCs, so that a client with thousands of sessions does not need
+// an HTTP call for each. The responses are streamed, so a parked acquire does not delay the others.
+
 const (
 	// maxBodyBytes is the server's limit request_bytes. A request must fit into it even as a batch.
 	maxBodyBytes     = 1 << 20

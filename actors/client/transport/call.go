@@ -36,7 +36,9 @@ type Reply struct {
 	Sent time.Time
 }
 
-// A Call retries one request until it gets a response (step 1).
+// A Call retries one request until it gets a response, because any request or response may be lost.
+// This file schedules the attempts; retry.go decides what follows a failed one, and race.go where
+// each one goes.
 //
 // A slow attempt is left running when the next one starts, because the service may only be slow,
 // and the first response wins. The first attempt runs on the caller's goroutine and retries run on
@@ -241,8 +243,8 @@ func (c *Call) begin() int {
 	if c.ctx.Err() != nil {
 		return 0
 	}
-	// A timer that is reset just as it fires runs twice. Only one of the two may make an attempt, or
-	// a write could take effect twice (N12).
+	// A timer that is reset just as it fires runs twice. Only one of the two may make an attempt,
+	// because the service does not deduplicate writes (N12).
 	isDue := !c.due.IsZero() && !time.Now().Before(c.due)
 	if c.attempts > 0 && !isDue {
 		return 0

@@ -19,10 +19,14 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
+// This file is the HTTP layer below a route. It makes single attempts, and translates the failures
+// of TLS, proxies and HTTP into the errors by which retry.go decides. Above all, it tells a request
+// that was never sent from one whose outcome is unknown.
+
 const (
-	// pingAfter is the silence before an HTTP/2 ping. A canceled call leaves such a connection open,
-	// so only a ping replaces it unless a call wins on another route. It exceeds
-	// the longest keepalive interval, so a client with a session sends no pings.
+	// pingAfter is the silence before an HTTP/2 ping. A canceled call leaves such a connection
+	// open, so only a ping replaces it unless a call wins on another route. It exceeds the longest
+	// keepalive interval, so a client with a session sends no pings.
 	pingAfter = 10 * time.Second
 	// idleTimeout closes the connections of routes that have lost a race.
 	idleTimeout      = 30 * time.Second
@@ -44,8 +48,9 @@ func immediate(ctx context.Context) context.Context {
 }
 
 // probeRequest succeeds if the endpoint accepts the credentials and reaches a leader with a quorum.
-// A successful connection proves neither, so this is the cheapest read (E2). During an election the
-// server delays its response until there is a leader.
+// A successful connection proves neither. Any read does, because only such a leader answers it
+// (E2), and this is the cheapest one. During an election the server delays its response until there
+// is a leader.
 var probeRequest = &pb.Request{Op: &pb.Request_ListEvents{ListEvents: &pb.ListEventsRequest{}}}
 
 // A notSentError means that a request has not left this process, so even a Write is safe to retry.

@@ -13,6 +13,10 @@ import (
 	"github.com/leasekeeper/lkactor/actors/certs"
 )
 
+// This file builds a Config from the LKACTOR_* variables and a command's flags, so that programs
+// and commands read them alike. It remembers the paths of the credential files, so that a client
+// can read them again after a rotation.
+
 // DefaultServer is the address on which a server listens and clients connect by default.
 const DefaultServer = "127.0.0.1:7411"
 

@@ -8,21 +8,38 @@ import (
 	"github.com/leasekeeper/lkactor/actors/internal/timing"
 )
 
-// A race chooses the routes for the attempts of one call. The call's mutex guards it.
+// A race chooses the routes for the attempts of one call. A route is a connection to one member;
+// see network. The call's mutex guards the race.
 //
-// The first attempt takes the current route. If that fails, the next attempt takes the next route.
-// If it is only slow, it keeps running beside the next, because the whole cluster may be slow, and
-// the oldest attempt is then the closest to an answer. New connections are what a slow cluster can
-// least afford, so the intervals double. With three members, of which A is the current one:
+// A client cannot tell a frozen member, a dropped connection and a busy cluster apart: all are
+// silent. So it does not try to. It sends the request itself on more and more routes, and the first
+// response wins. With three members, of which A is the current one:
 //
-//	A   ---------------------------------------------------------------->
-//	B   |-- retry interval --|------------------------------------------>
-//	A'                       |- t -|------------------------------------>
-//	C                              |--- 2t ---|------------------------->
+//	A   ────────────────────────────────────────────────────────x canceled
+//	B   ├── retry interval ──┼──────────────────────────────────x canceled
+//	A'                       ├─ t ─┼────────────────────────────x canceled
+//	C                              ├─── 2t ───┼─────────────────▶ response
 //
-// t is the step, usually the network's connectTime. A' is a new connection to A. It comes early
-// because A is the only member that is known to be reachable, and a firewall may just have dropped
-// its connection.
+// The first attempt takes the current route, and is usually the only one. If an attempt fails, the
+// next takes the next route. If it is only slow, it keeps running beside the next, because the
+// whole cluster may be slow, and the oldest attempt is then the closest to a response. New
+// connections are what a slow cluster can least afford, so the intervals double.
+//
+// t is the time that a healthy member needs on a new route, usually the network's connectTime. A'
+// is a new connection to A. It comes early because A is the only member that is known to be
+// reachable, and a firewall may just have dropped its connection.
+//
+// C now becomes the current route, and the other calls that wait on A move there. That does not
+// happen if A has responded to another call since the attempt on C began, because A then works.
+//
+// The service may receive every copy, so only idempotent requests are raced; see verifiedConn for
+// the others. Each response comes with the send time of its own attempt, so a lease's deadline is
+// safe whichever attempt wins.
+//
+// The alternative is to search for a working member with probes, and to send requests only there.
+// But a keepalive would then wait for the probe before its own round trip, which a distant client
+// can least afford. Dialing all members at once would be fastest for one client, but a whole fleet
+// would do so whenever the cluster is slow, and slow it down further.
 type race struct {
 	network     *network
 	step        time.Duration

@@ -10,6 +10,10 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
+// This file decides whether a failed attempt is repeated, and when. Any request may be repeated if
+// the failure proves that it had no effect. If the outcome is unknown, only an idempotent one may.
+// A rejection ends the call, unless waiting or another member can cure it.
+
 const (
 	// A failed attempt is retried after a backoff that doubles within this range.
 	minBackoff = 5 * time.Millisecond
@@ -82,7 +86,8 @@ func (c *Call) retryLater(n int, err error) {
 	c.schedule(pause)
 }
 
-// idempotent reports whether req may be repeated after an unknown outcome (N12).
+// idempotent reports whether req may be repeated after an unknown outcome. A write may not, because
+// a late duplicate could overwrite a later write with the same token (N12).
 func idempotent(req *pb.Request) bool {
 	return !request.Is(req, request.NotIdempotent)
 }

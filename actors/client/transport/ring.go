@@ -7,6 +7,10 @@ import (
 	"github.com/leasekeeper/lkactor/actors/internal/resolve"
 )
 
+// This file builds a network's ring of routes from the configured addresses. A DNS name counts as
+// one endpoint for each of its servers. Dialing its addresses in order would not do, because a
+// frozen member still accepts connections.
+
 const (
 	// minRoutes is the least number of routes. An address may be that of a load balancer, which can
 	// connect each route to a different member.

@@ -11,6 +11,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file translates between the protocol's pb.Request and Connect's RPCs. It finds the RPC for a
+// request by reflection, so a new operation needs no code here.
+
 func clientOptions() connect.ClientOption {
 	return connect.WithClientOptions(
 		connect.WithAcceptCompression("gzip", nil, nil),
