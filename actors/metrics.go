@@ -237,13 +237,15 @@ func (m *metrics) recordEvent(e *lease.Event) {
 		m.aborting = false
 		// A request that never waits, or takes the place of another, does not lengthen the queue.
 		replaces := e.Detail != nil && e.Detail.Predecessor != nil
-		// A set counts only in its first queue, because it joins the later ones in the middle (N15).
+		// A set, which asks for several locks, counts only in its first queue. It keeps its arrival
+		// number when it moves, so its position in a later queue is not that queue's length (N15).
 		hasWaited := e.Since < e.At
 		if e.Cause == 0 && !replaces && !hasWaited {
 			m.queueLength.Record(ctx, float64(e.Position))
 		}
 	case lease.EventGranted:
-		// A set is granted most of its locks without having been in their queues (N15).
+		// A set waits in one queue at a time, so it may have waited without having been in this
+		// lock's queue (N15).
 		if !e.FromQueue && e.Waited == 0 {
 			m.grants.Add(ctx, 1, notWaited...)
 			return
@@ -253,7 +255,8 @@ func (m *metrics) recordEvent(e *lease.Event) {
 			m.waitTime.Record(ctx, time.Duration(e.Waited).Seconds(), granted...)
 		}
 	case lease.EventWithdrawn:
-		// The wait of a replaced request goes on in its successor, which reports all of it (N13).
+		// Each wait is recorded once, when it is over. That of a replaced request goes on in the
+		// higher version that replaces it (N13), and that of a set in the queue to which it moves.
 		goesOn := e.Cause == lease.CauseReplaced || e.Cause == lease.CauseMoved
 		skippedAtOnce := e.Cause == lease.CauseDone && e.Waited == 0
 		if !goesOn && !skippedAtOnce {
@@ -271,8 +274,10 @@ func (m *metrics) recordEvent(e *lease.Event) {
 	case lease.EventSizeSet, lease.EventSizeRemoved:
 		m.aborting = false
 	case lease.EventDeadlock:
-		// Each victim has its own event, but all victims of one acquire or resize count as one deadlock.
-		// No set moves between them, and one that closes another deadlock is queued first (N15).
+		// Each victim has its own event, but all victims of one acquire or resize count as one
+		// deadlock. No request is queued between those events, and every further deadlock begins
+		// with a queued request or a resize, which clears aborting. That is also true when a set
+		// moves to another queue (N15).
 		if !m.aborting {
 			m.aborting = true
 			m.deadlocks.Add(ctx, 1)

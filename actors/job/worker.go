@@ -24,7 +24,8 @@ var (
 	errActorStopping = errors.New("the task's actor began to stop")
 )
 
-// A worker is the goroutine that runs a task.
+// A worker is the goroutine that runs a task. Client.Run blocks until the work has ended, so it
+// cannot run in the job's actor, which must keep receiving messages.
 type worker struct {
 	client *client.Client
 	task   Task

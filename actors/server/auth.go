@@ -15,6 +15,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file decides who has sent a request. A server without authentication treats every request as
+// an admin's, so it must refuse those from other machines, from proxies and from web pages.
+
 // localUser is the user of every request to a server without authentication.
 var localUser = access.Local()
 

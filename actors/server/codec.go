@@ -16,6 +16,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// These codecs replace Connect's own. They reject unknown fields, and they encode and decode within
+// the user's limits on memory and concurrent work; see usage.go.
+
 // errBatchTooLong rejects a batch with too many requests. The check precedes decoding, because an
 // empty request takes 30 times as much memory once it is decoded.
 var errBatchTooLong = access.LimitError("batch_requests", maxBatchRequests)

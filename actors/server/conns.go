@@ -13,6 +13,10 @@ import (
 	"github.com/leasekeeper/lkactor/actors/server/internal/gauge"
 )
 
+// net/http does not limit connections, so this file does. Those that have not authenticated share
+// one small limit, and the others count against their user. Neither strangers nor one user can then
+// use up the connections that other users need for their keepalives.
+
 // A connection is anonymous until it carries an authenticated request.
 const (
 	// anonymousTimeout is how long a connection may stay anonymous.

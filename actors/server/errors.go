@@ -14,7 +14,8 @@ import (
 // reasonHeader carries the name of an error's reason, for clients that do not decode details.
 const reasonHeader = "Lkactor-Reason"
 
-// statusCode returns the code that A3 assigns to reason.
+// statusCode returns the standard RPC code for a reason, for the clients and proxies that know
+// nothing of reasons. The codes are part of the protocol (A3).
 func statusCode(reason pb.Reason) connect.Code {
 	switch reason {
 	case pb.Reason_REASON_INVALID_ARGUMENT:

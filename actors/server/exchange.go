@@ -13,7 +13,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// An exchange is an authenticated HTTP request. It is valid until the handler returns.
+// An exchange is an authenticated HTTP request. It has the user, and counts what the request
+// occupies against that user's limits. Handlers get it from their context. It is valid until the
+// handler returns.
 type exchange struct {
 	*access.User
 	server   *Server

@@ -8,6 +8,7 @@ import (
 )
 
 // closedByPeer reports whether the other end has closed a connection, even if data remains unread.
+// A busy pacedListener uses it to discard the connections whose clients have given up.
 func closedByPeer(c net.Conn) (closed bool) {
 	socket, ok := c.(syscall.Conn)
 	if !ok {

@@ -9,6 +9,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
+// readHistory serves ReadHistory from the journal's history files. The search filters by the roles
+// that the user has at its start, so the stream ends with an error if those change.
 func (s *Server) readHistory(ctx context.Context, req *pb.ReadHistoryRequest, send sendFunc) error {
 	x := exchangeOf(ctx)
 	if err := checkHistoryRequest(req, x.User); err != nil {

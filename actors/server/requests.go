@@ -19,7 +19,8 @@ import (
 )
 
 const (
-	// progressInterval is the longest silence on a Watch stream (A4).
+	// progressInterval is the longest silence on a Watch stream. An idle stream then gets a message
+	// without events, so its client can tell it from a dead one (A4).
 	progressInterval = 10 * time.Second
 	// watchRetryTime is how long Watch waits for a leader, or for its user's other calls to finish.
 	watchRetryTime = 8 * time.Second

@@ -14,6 +14,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file registers an RPC for Connect, gRPC and plain JSON. It wraps Connect's handlers, so that
+// each request body is read within its user's memory limit, and so that curl can read a stream.
+
 const jsonType = "application/json"
 
 // A sendFunc sends one message of a stream. Setting last saves a network write: the message is

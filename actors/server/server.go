@@ -43,8 +43,9 @@ const (
 
 	// readTimeout limits the time for a request to arrive.
 	readTimeout = 10 * time.Second
-	// writeTimeout limits the time for a response, or one message of a stream, to be
-	// produced and read. It exceeds readTimeout plus leaderWait plus the longest poll (A2).
+	// writeTimeout limits the time for a response, or one message of a stream, to be produced and
+	// read. It exceeds readTimeout plus leaderWait plus the 20 s for which an acquire can be parked
+	// (A2).
 	writeTimeout = 45 * time.Second
 	// idleTimeout is how long a connection without calls stays open.
 	idleTimeout = 2 * time.Minute

@@ -1,3 +1,5 @@
+// Converts the API's values to text for people.
+
 import { serverNow } from "./api.js";
 
 // Control, format and blank characters, and the spaces that HTML collapses.

@@ -20,6 +20,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file builds the cluster's status. The member asks every other member for its own report,
+// instead of asking the leader, so the status is available even without a leader.
+
 func (c *cluster) status(ctx context.Context) (*pb.ClusterStatus, error) {
 	if err := c.checkJoined(); err != nil {
 		return nil, err

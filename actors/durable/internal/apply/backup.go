@@ -14,6 +14,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// A backup is a compressed snapshot. The cluster that it came from has issued further tokens and
+// revisions since, so reading one raises both, and the restored cluster repeats neither.
+
 // WriteBackup writes a compressed snapshot and closes state.
 func WriteBackup(ctx context.Context, out io.Writer, state machine.Snapshot) error {
 	defer state.Close()
@@ -28,11 +31,11 @@ func WriteBackup(ctx context.Context, out io.Writer, state machine.Snapshot) err
 // A Restored is the state with which a restored cluster begins.
 type Restored struct {
 	State *machine.Machine
-	Floor lease.Token // see E4
+	Floor lease.Token // all new tokens are above it (E4)
 	Taken time.Time   // when the backup was taken
 }
 
-// PoolSizes returns the stored sizes, by lock (N16).
+// PoolSizes returns the sizes that admins have stored for pools, by lock (N16).
 func (r *Restored) PoolSizes() map[string]int {
 	sizes := make(map[string]int)
 	state := r.State.Reader()

@@ -5,7 +5,10 @@ import (
 	"time"
 )
 
-// receipts records when this machine stored the entries that it has not applied yet (E5).
+// receipts records when this machine stored the entries that it has not applied yet. A new leader
+// resumes its clock from the last timestamp in the log, plus the time since it stored that entry
+// (E5). The entry may be applied much later, for example only after the election, and counting from
+// then would extend every lease by that delay.
 type receipts struct {
 	list []receipt
 }

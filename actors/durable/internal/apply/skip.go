@@ -11,7 +11,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// An EntryID identifies a log entry that an operator may skip.
+// An EntryID identifies a log entry that an operator may skip. An entry that makes the engine panic
+// does so on every member and after every restart, so skipping it is the way to go on. The checksum
+// keeps a wrong index from skipping another entry.
 type EntryID struct {
 	Index    uint64
 	Checksum uint32

@@ -164,8 +164,9 @@ func (b *batcher) send(q *queue) {
 	})
 }
 
-// learn records until when a session has enough time left for a keepalive to be held. No lease
-// outlives its session, and the leader stamped the keepalive after this member received it (N4).
+// learn records until when a session has enough time left for a keepalive to be held. That is a
+// safe estimate: no lease outlives its session, and the remaining time counts from the leader's
+// timestamp, which is later than received (N4).
 func (b *batcher) learn(sessionID string, received time.Time, resp *pb.Response) {
 	leases := resp.GetKeepAlive().GetLeases()
 	var remaining time.Duration

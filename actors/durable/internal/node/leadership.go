@@ -8,6 +8,10 @@ import (
 	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
 )
 
+// Winning an election does not yet let the state machine lead. The winner first proposes an entry
+// that starts its term. Once that is applied, so is everything from earlier terms, and only then
+// may the sequencer timestamp requests.
+
 // startDueWork starts what is due in Raft's current state.
 func (l *loop) startDueWork() {
 	status := l.raft.BasicStatus()

@@ -15,6 +15,9 @@ import (
 	"github.com/leasekeeper/lkactor/actors/durable/internal/store"
 )
 
+// This file is where the other members' messages and snapshots enter the node. It checks them
+// before Raft sees them, because Raft trusts its input.
+
 // Receive passes a message to the loop, or drops it if the loop is too far behind. It never blocks,
 // because that would hide later messages from the view. It returns an error if the message is
 // invalid.

@@ -20,6 +20,10 @@ import (
 	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
 )
 
+// This file names a directory's files, locks it, and reads and writes its identity. It refuses a
+// directory that has lost its identity but is not empty, because starting afresh there would repeat
+// tokens.
+
 // The contents of a data directory.
 const (
 	IdentityFile = "member.json"

@@ -16,6 +16,9 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
+// This file reads and verifies the log without changing it. See scan for why it does not leave that
+// to etcd's library.
+
 // A Position names a log entry.
 type Position struct{ Term, Index uint64 }
 

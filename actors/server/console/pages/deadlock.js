@@ -1,3 +1,5 @@
+// The page of one deadlock: its cycle, and why the victim was chosen.
+
 import { call, redacted, seesCluster } from "../api.js";
 import { h } from "../dom.js";
 import { number } from "../format.js";

@@ -1,3 +1,6 @@
+// The page of one lock: who holds it, who waits, and what has happened to it recently. If the
+// holder is waiting too, the page names the root blocker.
+
 import { call, ignore, isAdmin } from "../api.js";
 import { h } from "../dom.js";
 import { count, duration, enumText, number, seconds, timeBefore } from "../format.js";
@@ -42,7 +45,8 @@ export async function load({ name }) {
 
 export function view(app, { lock, intervals, problems, chain }) {
   const hasTimeline = intervals.length > 0 || lock.holderCount > 0 || lock.waiterCount > 0;
-  // A job may have waited elsewhere before it joined this queue (N15).
+  // The first waiter need not have waited longest, because a job with several locks may have waited
+  // in other queues before this one (N15).
   const longestWait = Math.max(...lock.waiters.map(({ waitedFor }) => seconds(waitedFor)));
   const slots = slotsOf(lock);
   return [

@@ -1,3 +1,5 @@
+// The list of locks. The server filters and pages it, because there may be too many to load.
+
 import { h } from "../dom.js";
 import { heading } from "../ui/components.js";
 import { filters, loadPage, lockTable, noMatches, pageSize, pager } from "../ui/lists.js";

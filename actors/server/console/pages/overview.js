@@ -1,3 +1,6 @@
+// The start page: totals, charts, the root blockers and the latest problems. A user without a role
+// on the empty prefix gets no totals from the server, and sees only the last two.
+
 import { call } from "../api.js";
 import { h } from "../dom.js";
 import { count, duration, number, seconds } from "../format.js";

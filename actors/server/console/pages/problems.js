@@ -1,3 +1,5 @@
+// The page of recent deadlocks, expiries, revocations and rejected writes.
+
 import { call } from "../api.js";
 import { h } from "../dom.js";
 import { card, heading, note } from "../ui/components.js";

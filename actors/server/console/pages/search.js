@@ -1,3 +1,5 @@
+// The results of the search field: the first sessions and locks whose names contain a text.
+
 import { h } from "../dom.js";
 import { href } from "../route.js";
 import { card, heading, note } from "../ui/components.js";

@@ -1,3 +1,6 @@
+// The page of one session: what it holds, what it waits for and whom it blocks. The server forgets
+// a session when it ends, so the page then shows what problems and a lock's timeline say about it.
+
 import { call, ignore, isAdmin } from "../api.js";
 import { h } from "../dom.js";
 import { count, duration, enumText, number } from "../format.js";
@@ -126,7 +129,8 @@ const requestedStates = [
   ["STATE_FREE", "free", "good"],
 ];
 
-// Lists the locks of a set (N15). The leases have the page's cursor, so this card has its own.
+// Lists the locks that the session has asked for in one request (N15). The leases have the page's
+// cursor, so this card has its own.
 function requestCard(app, { requested, requestedCount }) {
   const groups = requestedStates
     .map(([state, text, tone]) => ({ text, tone, locks: requested.filter((lock) => lock.state === state) }))

@@ -1,3 +1,5 @@
+// The list of sessions. The server filters and pages it, because there may be too many to load.
+
 import { seesCluster } from "../api.js";
 import { h } from "../dom.js";
 import { heading, muted } from "../ui/components.js";

@@ -1,7 +1,10 @@
-// Interprets a GetWaitChain response. A root blocker is a holder in the chain that is not waiting
-// itself. The holders in continuesAt are waiting, although the response has no link for them. So
-// are the circular holders of a semaphore, at which the chain would return to that semaphore (N11).
-// A pause is a root blocker too (N16).
+// Shows what a session is ultimately waiting for, from a GetWaitChain response.
+//
+// A root blocker is a holder in the chain that is not waiting itself, or a pool that an admin has
+// paused (N16). Two kinds of holder have no link in the response, although they are waiting: those
+// in continuesAt, where the response was cut off, and the circular holders of a semaphore. A
+// circular holder waits, directly or through others, for that same semaphore. That is no deadlock
+// as long as another holder can free a slot (N11).
 
 import { h } from "../dom.js";
 import { count, duration, number, timeBefore } from "../format.js";

@@ -1,3 +1,5 @@
+// The building blocks that all pages share. They know nothing about locks or sessions.
+
 import { h } from "../dom.js";
 import { number, timeZone } from "../format.js";
 

@@ -1,3 +1,6 @@
+// Describes deadlocks, expiries, revocations and rejected writes in sentences, for every page that
+// lists them.
+
 import { h } from "../dom.js";
 import { ago, duration, secondsSince, timeOfDay } from "../format.js";
 import { href } from "../route.js";

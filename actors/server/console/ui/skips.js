@@ -1,4 +1,5 @@
-// The versions and values of requests, and the requests that ended because of them (N13, N14).
+// Shows the requests that were skipped: those replaced by a higher version of the option Latest
+// (N13), and those whose value of the option Once was already done (N14).
 
 import { h } from "../dom.js";
 import { timeBefore } from "../format.js";

@@ -1,3 +1,5 @@
+// Draws a lock's holders and waiters as bars on a time axis, with one row for each session.
+
 import { h } from "../dom.js";
 import { duration, percent, seconds, secondsSince } from "../format.js";
 import { muted } from "./components.js";
@@ -44,7 +46,8 @@ export function timeline(lock, intervals, rejectedWrites) {
     return { session, token: lease.token, tone: lease.revoked ? "bad" : "held", start: seconds(heldFor), end: 0 };
   });
   const waiting = lock.waiters.slice(0, maxCurrent).map(({ session, latest, setSize, waitedFor }) => {
-    // The service does not say how much of a set's wait was spent in this queue (N15).
+    // A request for several locks moves between queues, and the service does not say how much of
+    // its wait was spent in this one (N15).
     if (setSize) return { session, setSize, waitedFor, tone: "waiting", start: 0, end: 0 };
     return { session, latest, tone: "waiting", start: seconds(waitedFor), end: 0 };
   });
