@@ -82,7 +82,9 @@ func New(t Transport) *Client { return Factory(t)() }
 
 // Factory returns a function that is like [New] for t. Its clients share their limits on requests
 // and on log lines, so many of them burden the engine no more than one. Each has its own sessions,
-// and is closed on its own. Engine.Client uses it; most programs do not need to.
+// and is closed on its own.
+//
+// Unstable: it is exported for package actors, and any release may change it.
 func Factory(t Transport) func() *Client {
 	if t == nil {
 		panic("client: nil transport")
