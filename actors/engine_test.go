@@ -264,7 +264,7 @@ func TestLoggerAndMeter(t *testing.T) {
 	})
 }
 
-func TestLogBlamesAnOutageForAnExpiry(t *testing.T) {
+func TestLogNamesTheOutageBehindAnExpiry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		var log strings.Builder

@@ -63,8 +63,8 @@ func (s *Session) Detach() {
 	}
 }
 
-// enter makes Close cancel g, and wait for a call of leave.
-func (s *Session) enter(g *Group) error {
+// beginJob makes Close cancel g, and wait for a call of endJob.
+func (s *Session) beginJob(g *Group) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closing {
@@ -74,7 +74,7 @@ func (s *Session) enter(g *Group) error {
 	return nil
 }
 
-func (s *Session) leave() {
+func (s *Session) endJob() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.running = nil
@@ -113,7 +113,7 @@ func (s *Session) close() error {
 
 // beginClose cancels the session's leases and its job. It returns the leases whose holder has not
 // been told of a revocation, and reports whether all leases had timed out (N7). If a job is
-// running, it also returns a channel that is closed once that job has left.
+// running, it also returns a channel that is closed once that job has ended.
 func (s *Session) beginClose() (unverified []*Lease, expired bool, idle <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

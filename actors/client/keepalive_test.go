@@ -92,7 +92,7 @@ func TestKeepAliveProblemsAreLoggedOnce(t *testing.T) {
 	}
 }
 
-func TestExpiryDoesNotBlameEarlierProblems(t *testing.T) {
+func TestExpiryOmitsEarlierProblems(t *testing.T) {
 	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
 		s := open(t, spy.client, "a")
 		first := acquire(t, s, "A")
@@ -121,7 +121,7 @@ func TestExpiryNamesBothAStallAndARejection(t *testing.T) {
 	})
 }
 
-func TestExpiryBlamesKeepAlivesBeforeOwnTTL(t *testing.T) {
+func TestExpiryNamesKeepAlivesBeforeOwnTTL(t *testing.T) {
 	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
 		spy.on("keep_alive", loseRequest)
 		l := acquire(t, open(t, spy.client, "a"), "L", client.ExpireAfter(time.Hour))

@@ -41,7 +41,7 @@ type runner struct {
 	job    Job // with its defaults, and its locks in name order
 	work   func(context.Context, *Group) error
 
-	place   *backlog.Job
+	pending *backlog.Job
 	urgent  bool     // it never waits, not even for a quota
 	session *Session // nil until the first one is open, and while the job waits for a quota
 	aborts  int
@@ -57,7 +57,7 @@ func newRunner(ctx context.Context, c *Client, job Job, work func(context.Contex
 	job.Name = cmp.Or(job.Name, filepath.Base(os.Args[0]))
 	job.Logger = cmp.Or(job.Logger, c.log)
 	spec := c.backlogSpec(ctx, &job)
-	return &runner{client: c, job: job, work: work, place: c.backlog.NewJob(spec), urgent: spec.Urgent}, nil
+	return &runner{client: c, job: job, work: work, pending: c.backlog.NewJob(spec), urgent: spec.Urgent}, nil
 }
 
 // backlogSpec returns how the backlog is to treat a job that runs with ctx.
@@ -93,7 +93,7 @@ func (r *runner) run(ctx context.Context) (err error) {
 	defer func() {
 		if r.session != nil {
 			err = joinLoss(err, r.closeSession())
-			r.place.End(r.result.Started)
+			r.pending.End(r.result.Started)
 		}
 	}()
 
@@ -137,7 +137,7 @@ func (r *runner) begin(ctx context.Context) (*Group, error) {
 
 	w := r.client.newWait(r.job.Name, cmp.Or(r.job.TTL, defaultSessionTTL))
 	slowAttempts := 0
-	defer r.place.Leave()
+	defer r.pending.Leave()
 	for {
 		g, err := r.attempt(ctx, waitCtx, w)
 		if err == nil {
@@ -153,7 +153,7 @@ func (r *runner) begin(ctx context.Context) (*Group, error) {
 			continue
 		}
 		if errors.Is(err, ErrDeadlock) {
-			r.place.Leave()
+			r.pending.Leave()
 			r.pauseAsVictim(waitCtx, err)
 			if failure, ok := errors.AsType[*AcquireError](err); ok {
 				w.busy(failure.Lock, failure.Response) // a victim's request may never be seen in its queue
@@ -180,7 +180,7 @@ func (r *runner) returnToBacklog(w *wait, refusal error) {
 	if r.session != nil {
 		_ = r.closeSession() // it has no lease that the work depends on
 	}
-	w.heldBack(r.place.Refused(refusal))
+	w.heldBack(r.pending.Refused(refusal))
 	if r.job.OnQuota != nil {
 		r.job.OnQuota(refusal)
 	}
@@ -221,7 +221,7 @@ func (r *runner) attempt(ctx, waitCtx context.Context, w *wait) (*Group, error) 
 	}
 	r.result.Attempts++
 	g := r.session.newGroup(ctx)
-	if err := r.session.enter(g); err != nil {
+	if err := r.session.beginJob(g); err != nil {
 		g.cancel(err)
 		return nil, err
 	}
@@ -231,7 +231,7 @@ func (r *runner) attempt(ctx, waitCtx context.Context, w *wait) (*Group, error) 
 	}
 	if err != nil {
 		g.abandonInBackground()
-		r.session.leave()
+		r.session.endJob()
 		return nil, err
 	}
 	return g, nil
@@ -240,16 +240,16 @@ func (r *runner) attempt(ctx, waitCtx context.Context, w *wait) (*Group, error) 
 // acquire adds the job's locks to the empty group g, with one request (N15).
 func (r *runner) acquire(ctx context.Context, g *Group, w *wait) error {
 	if len(r.job.Locks) > 0 {
-		a := &acquisition{claims: r.job.Locks, wait: w, onQueue: r.place.Queued, prompt: r.place.Sending()}
+		a := &acquisition{claims: r.job.Locks, wait: w, onQueue: r.pending.Queued, prompt: r.pending.Sending()}
 		_, err := g.acquire(ctx, a)
 		if failure, ok := errors.AsType[*AcquireError](err); ok && failure.Response != nil {
-			r.place.Declined()
+			r.pending.Declined()
 		}
 		if err != nil {
 			return err
 		}
 	}
-	r.place.Granted(w.currentUntil())
+	r.pending.Granted(w.currentUntil())
 	return nil
 }
 
@@ -260,8 +260,8 @@ func (r *runner) ensureSession(ctx context.Context, w *wait) error {
 	}
 	start := time.Now()
 	defer func() { r.result.Waited += time.Since(start) }()
-	err := r.place.Wait(ctx, r.client.ctx)
-	w.heldBack(r.place.Obstacle())
+	err := r.pending.Wait(ctx, r.client.ctx)
+	w.heldBack(r.pending.Obstacle())
 	if err != nil {
 		return fmt.Errorf("open session %q: %w", r.job.Name, err)
 	}
@@ -292,7 +292,7 @@ func (r *runner) closeSession() (lost error) {
 // perform calls the work, and records its success. It reports whether the work has failed as a
 // deadlock victim. The leases of g are stopped afterwards, but still held.
 func (r *runner) perform(g *Group) (victim bool, err error) {
-	defer r.session.leave()
+	defer r.session.endJob()
 	defer func() { err = joinLoss(err, g.stop()) }()
 
 	// Only the work's own error counts. Work that returns nil is complete, and is never repeated.

@@ -45,8 +45,8 @@ type Session struct {
 	mu        sync.Mutex // also guards the session's leases and groups
 	keepAlive keepAliveState
 	closing   bool              // Close or Detach has been called
-	running   *Group            // of the job that uses the session, or nil; see enter
-	idle      chan struct{}     // closed when that job leaves; set by Close
+	running   *Group            // of the job that uses the session, or nil; see beginJob
+	idle      chan struct{}     // closed when that job ends; set by Close
 	seq       uint64            // of the latest acquire
 	poll      *transport.Call   // the latest acquire's call, while it is running
 	leases    map[string]*Lease // by lock, until they end or their release is sent
@@ -70,9 +70,9 @@ func (c *Client) NewSession(ctx context.Context, name string, opts ...SessionOpt
 			opt(&o)
 		}
 	}
-	place := c.backlog.NewJob(backlog.Spec{Urgent: true})
-	defer place.Leave()
-	if err := place.Wait(ctx, c.ctx); err != nil {
+	pending := c.backlog.NewJob(backlog.Spec{Urgent: true})
+	defer pending.Leave()
+	if err := pending.Wait(ctx, c.ctx); err != nil {
 		return nil, fmt.Errorf("open session %q: %w", name, err)
 	}
 	return c.open(ctx, o.request(name))

@@ -20,16 +20,16 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// A chapter has the events of consecutive commands: a history file, or the result of a search
+// A segment has the events of consecutive commands: a history file, or the result of a search
 // between two gaps.
-type chapter struct {
+type segment struct {
 	name        string
 	after, last uint64 // it has at least the commands after the first of these, up to the second
 	repeated    []*pb.Event
 	events      []*pb.Event // without the marks
 }
 
-func (c *chapter) add(e *pb.Event) {
+func (c *segment) add(e *pb.Event) {
 	c.last = max(c.last, e.Command)
 	if e.Repeated {
 		c.repeated = append(c.repeated, e)
@@ -56,30 +56,30 @@ func historyTexts(t testing.TB, dir string) (files []history.File, texts []strin
 	return files, texts
 }
 
-// readChapters reads the history files of a data directory, without the help of a search.
-func readChapters(t testing.TB, dir string) (chapters []*chapter) {
+// readSegments reads the history files of a data directory, without the help of a search.
+func readSegments(t testing.TB, dir string) (segments []*segment) {
 	t.Helper()
 	files, texts := historyTexts(t, dir)
 	for i, file := range files {
-		c := &chapter{name: filepath.Join(dir, historyDir, file.Name), after: file.Applied}
+		c := &segment{name: filepath.Join(dir, historyDir, file.Name), after: file.Applied}
 		_, body, _ := strings.Cut(texts[i], "\n")
 		for line := range strings.Lines(body) {
 			e := new(pb.Event)
 			must(t, protojson.Unmarshal([]byte(line), e))
 			c.add(e)
 		}
-		chapters = append(chapters, c)
+		segments = append(segments, c)
 	}
-	if len(chapters) == 0 {
+	if len(segments) == 0 {
 		t.Fatalf("%s has no history", dir)
 	}
-	return chapters
+	return segments
 }
 
-// splitAtGaps returns the chapters of a search for everything. They omit the commands next to a
+// splitAtGaps returns the segments of a search for everything. They omit the commands next to a
 // gap, whose events may be incomplete, from their range.
-func splitAtGaps(name string, events []*pb.Event) (chapters []*chapter) {
-	var c *chapter
+func splitAtGaps(name string, events []*pb.Event) (segments []*segment) {
+	var c *segment
 	for _, e := range events {
 		if e.Type == pb.EventType_EVENT_TYPE_GAP {
 			if c != nil {
@@ -89,12 +89,12 @@ func splitAtGaps(name string, events []*pb.Event) (chapters []*chapter) {
 			continue
 		}
 		if c == nil {
-			c = &chapter{name: name, after: e.Command}
-			chapters = append(chapters, c)
+			c = &segment{name: name, after: e.Command}
+			segments = append(segments, c)
 		}
 		c.add(e)
 	}
-	return chapters
+	return segments
 }
 
 // A ledger is the state that events add up to.
@@ -212,20 +212,20 @@ func (l *ledger) String() string {
 	return text.String()
 }
 
-// addUp applies all events. It checks that each revision occurs once, and that a chapter repeats
+// addUp applies all events. It checks that each revision occurs once, and that a segment repeats
 // the state that the previous one adds up to, unless there is a gap between them.
-func addUp(chapters []*chapter) (*ledger, error) {
+func addUp(segments []*segment) (*ledger, error) {
 	l := newLedger(nil)
-	for i, c := range chapters {
+	for i, c := range segments {
 		start := newLedger(c.repeated)
 		switch {
 		case i == 0:
 			l = start
-		case c.after > chapters[i-1].last:
+		case c.after > segments[i-1].last:
 			start.gaps = l.gaps + 1
 			l = start
-		case c.after < chapters[i-1].last:
-			return nil, fmt.Errorf("%s overlaps what precedes it, which ends at %d", c.name, chapters[i-1].last)
+		case c.after < segments[i-1].last:
+			return nil, fmt.Errorf("%s overlaps what precedes it, which ends at %d", c.name, segments[i-1].last)
 		case start.String() != l.String():
 			return nil, fmt.Errorf("%s repeats\n%vbut the earlier events add up to\n%v", c.name, start, l)
 		}
@@ -256,8 +256,8 @@ func isQueuedAgain(move *pb.Event, later []*pb.Event) bool {
 }
 
 // checkHistory checks that a member's files add up to its state, and returns the number of gaps.
-func checkHistory(chapters []*chapter, state []*pb.SnapshotRecord) (gaps int, err error) {
-	got, err := addUp(chapters)
+func checkHistory(segments []*segment, state []*pb.SnapshotRecord) (gaps int, err error) {
+	got, err := addUp(segments)
 	if err != nil {
 		return 0, err
 	}
@@ -272,7 +272,7 @@ func checkHistory(chapters []*chapter, state []*pb.SnapshotRecord) (gaps int, er
 	if want := state[0].GetEngine().Revision; got.revision > 0 && got.revision != want {
 		return 0, fmt.Errorf("the events end at revision %d, but the state at %d", got.revision, want)
 	}
-	if first := chapters[0]; first.after == 0 {
+	if first := segments[0]; first.after == 0 {
 		i := slices.IndexFunc(first.events, func(e *pb.Event) bool { return e.Revision > 0 })
 		if i >= 0 && first.events[i].Revision != 1 {
 			return 0, fmt.Errorf("%s begins with %v", first.name, first.events[i])
@@ -314,11 +314,11 @@ func ledgerOf(state []*pb.SnapshotRecord) *ledger {
 	return l
 }
 
-// compareHistories checks that any two chapters have the same events for the commands that both
+// compareHistories checks that any two segments have the same events for the commands that both
 // have.
-func compareHistories(chapters []*chapter) error {
-	for i, a := range chapters {
-		for _, b := range chapters[:i] {
+func compareHistories(segments []*segment) error {
+	for i, a := range segments {
+		for _, b := range segments[:i] {
 			after := max(a.after, b.after)
 			last := min(a.last, b.last)
 			if after >= last {
@@ -334,7 +334,7 @@ func compareHistories(chapters []*chapter) error {
 
 // between returns the events of some commands. It removes the fields that look back over earlier
 // outages, which a member forgets when it starts from a snapshot.
-func (c *chapter) between(after, last uint64) (events []*pb.Event) {
+func (c *segment) between(after, last uint64) (events []*pb.Event) {
 	for _, e := range c.events {
 		if e.Command <= after || e.Command > last {
 			continue
@@ -364,17 +364,17 @@ func compareEvents(got, want []*pb.Event) error {
 }
 
 // stopAndCheckHistory checks that the history adds up to the member's final state. It returns the
-// chapters.
-func (m *testMember) stopAndCheckHistory(wantGaps int) []*chapter {
+// segments.
+func (m *testMember) stopAndCheckHistory(wantGaps int) []*segment {
 	m.t.Helper()
 	m.backend.Stop()
 	state := m.records()
 	m.stop()
-	chapters := readChapters(m.t, m.dir)
-	gaps, err := checkHistory(chapters, state)
+	segments := readSegments(m.t, m.dir)
+	gaps, err := checkHistory(segments, state)
 	must(m.t, err)
 	equal(m.t, "gaps in the history", gaps, wantGaps)
-	return chapters
+	return segments
 }
 
 // search calls ReadHistory, and merges the responses.

@@ -127,11 +127,11 @@ func TestSearchWarnsOfMembersThatAreDown(t *testing.T) {
 	})
 }
 
-func TestSearchReplacesDamagedFiles(t *testing.T) {
+func TestSearchReplacesCorruptFiles(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		_, a, b, c := newClusterWithGap(t)
-		damage := func(m *testMember) {
+		corruptFile := func(m *testMember) {
 			path := m.historyPath(0)
 			data, err := os.ReadFile(path)
 			must(t, err)
@@ -140,9 +140,9 @@ func TestSearchReplacesDamagedFiles(t *testing.T) {
 			must(t, os.WriteFile(path, data, 0o600))
 		}
 		const corrupt = "the line is corrupt"
-		damage(a)
+		corruptFile(a)
 		a.wantHistory("before during after", corrupt)
-		damage(c)
+		corruptFile(c)
 		for _, m := range []*testMember{a, b, c} {
 			m.wantHistory("before gap (before) (during) after", corrupt, corrupt)
 		}

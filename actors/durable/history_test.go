@@ -90,16 +90,16 @@ func TestE3_HistoryHasTheEventsOfWatch(t *testing.T) {
 				after = page.Revision
 			}
 			found := m.searchAll()
-			chapters := m.stopAndCheckHistory(0)
-			if len(chapters) < 2 || len(events) < 20 {
-				t.Fatalf("the workload produced only %d files and %d events", len(chapters), len(events))
+			segments := m.stopAndCheckHistory(0)
+			if len(segments) < 2 || len(events) < 20 {
+				t.Fatalf("the workload produced only %d files and %d events", len(segments), len(events))
 			}
 
 			var recorded, watched []*pb.Event
-			for _, c := range chapters {
+			for _, c := range segments {
 				recorded = append(recorded, c.events...)
 			}
-			must(t, compareEvents(found.Events, slices.Concat(chapters[0].repeated, recorded)))
+			must(t, compareEvents(found.Events, slices.Concat(segments[0].repeated, recorded)))
 			for _, e := range recorded {
 				if e.Revision > revision { // a lease may have expired between the snapshot and the first stop
 					watched = append(watched, asWatched(e))
@@ -129,7 +129,7 @@ func asWatched(e *pb.Event) *pb.Event {
 }
 
 // This is the control for the checks of the history.
-func TestHistoryChecksDetectDamage(t *testing.T) {
+func TestHistoryChecksDetectCorruption(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := start(t, tempDir(t), Config{History: true, HistoryFileBytes: 1000})
@@ -139,18 +139,18 @@ func TestHistoryChecksDetectDamage(t *testing.T) {
 		}
 		state := m.records()
 		intact := m.stopAndCheckHistory(0)
-		for want, damage := range map[string]func(first, last *chapter){
-			"it follows revision":    func(c, _ *chapter) { c.events = slices.Insert(c.events, 1, c.events[0]) },
-			"begins with":            func(c, _ *chapter) { c.events = c.events[1:] },
-			"repeats":                func(_, c *chapter) { slices.Reverse(c.repeated) },
-			"but the state is":       func(_, c *chapter) { c.events = c.events[:len(c.events)-1] },
-			"overlaps what precedes": func(c, _ *chapter) { c.last++ },
-			"differs from":           func(c, _ *chapter) { c.events[0].Session.Name = "other" },
+		for want, corrupt := range map[string]func(first, last *segment){
+			"it follows revision":    func(c, _ *segment) { c.events = slices.Insert(c.events, 1, c.events[0]) },
+			"begins with":            func(c, _ *segment) { c.events = c.events[1:] },
+			"repeats":                func(_, c *segment) { slices.Reverse(c.repeated) },
+			"but the state is":       func(_, c *segment) { c.events = c.events[:len(c.events)-1] },
+			"overlaps what precedes": func(c, _ *segment) { c.last++ },
+			"differs from":           func(c, _ *segment) { c.events[0].Session.Name = "other" },
 		} {
-			chapters := readChapters(t, m.dir)
-			damage(chapters[0], chapters[len(chapters)-1])
-			_, err := checkHistory(chapters, state)
-			wantError(t, cmp.Or(err, compareHistories(slices.Concat(intact, chapters))), want)
+			segments := readSegments(t, m.dir)
+			corrupt(segments[0], segments[len(segments)-1])
+			_, err := checkHistory(segments, state)
+			wantError(t, cmp.Or(err, compareHistories(slices.Concat(intact, segments))), want)
 		}
 	})
 }
@@ -200,9 +200,9 @@ func TestE3_NewFileAfterInstalledSnapshot(t *testing.T) {
 		c.converge()
 		leader.acquire("L")
 		c.converge()
-		chapters := slices.Concat(follower.stopAndCheckHistory(1), leader.stopAndCheckHistory(0))
-		equal(t, "files", len(chapters), 3)
-		must(t, compareHistories(chapters))
+		segments := slices.Concat(follower.stopAndCheckHistory(1), leader.stopAndCheckHistory(0))
+		equal(t, "files", len(segments), 3)
+		must(t, compareHistories(segments))
 	})
 }
 

@@ -76,7 +76,7 @@ func runChild(t *testing.T, configJSON string) {
 		m.backend.Stop()
 		state := m.records()
 		m.stop()
-		gaps, err := checkHistory(readChapters(t, m.dir), state)
+		gaps, err := checkHistory(readSegments(t, m.dir), state)
 		must(t, err)
 		equal(t, "a single server's history has a gap", o.Cluster == nil && gaps > 0, false)
 	}

@@ -223,16 +223,16 @@ func (k *killer) checkAcknowledged() {
 // checkHistories compares the members' histories with each other, and a single server's with the
 // grants that it has acknowledged.
 func (k *killer) checkHistories() {
-	var chapters []*chapter
+	var segments []*segment
 	for _, name := range k.names {
-		chapters = append(chapters, readChapters(k.t, filepath.Join(k.config.Dir, name))...)
+		segments = append(segments, readSegments(k.t, filepath.Join(k.config.Dir, name))...)
 	}
-	must(k.t, compareHistories(chapters))
+	must(k.t, compareHistories(segments))
 	if len(k.names) > 1 {
 		return // all members may have a gap at the same place
 	}
 	missing := maps.Clone(k.grants)
-	for _, c := range chapters {
+	for _, c := range segments {
 		for _, e := range c.events {
 			if e.Type == pb.EventType_EVENT_TYPE_GRANTED {
 				delete(missing, describeGrant(e.Lock, e.Token))

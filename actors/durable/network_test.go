@@ -50,7 +50,7 @@ func TestMembersRestartWithoutTheDNS(t *testing.T) {
 					m.acquire(name)
 					equal(t, "its status", c.next(m).statusOf(m).Error, "")
 				}
-				equal(t, "the log blames the DNS", strings.Contains(log.String(), "DNS is slow"), true)
+				equal(t, "the log names the DNS as the cause", strings.Contains(log.String(), "DNS is slow"), true)
 			})
 		})
 	}

@@ -108,7 +108,7 @@ func Restore(dir string, backup io.Reader, tokenFloor Token, config Config) (_ *
 	id := member.NewIdentity(config.Member)
 	id.Cluster = uuid.New() // members of the old cluster may still be running
 	founders := []member.Member{{ID: id.ID, Name: id.Name, Voter: true}}
-	err = s.Found(founders, func(w io.Writer) error { return apply.WriteInitial(w, restored.State) })
+	err = s.Bootstrap(founders, func(w io.Writer) error { return apply.WriteInitial(w, restored.State) })
 	if err == nil {
 		err = s.SetIdentity(id) // last, so that Open refuses an incomplete directory
 	}

@@ -65,7 +65,7 @@ type fleet struct {
 	rng           *rand.Rand
 	trace         *trace
 	audit         *audit
-	witness       *witness
+	checker       *logChecker
 	network       *simNetwork
 	dir           string
 	snapshotBytes int
@@ -84,7 +84,7 @@ func newFleet(t *testing.T, rng *rand.Rand, trace *trace, snapshotBytes int) *fl
 		rng:           rng,
 		trace:         trace,
 		audit:         newAudit(trace),
-		witness:       newWitness(trace),
+		checker:       newLogChecker(trace),
 		dir:           tempDir(t),
 		snapshotBytes: snapshotBytes,
 		freezing:      make(chan struct{}, 1),
@@ -141,7 +141,7 @@ func (f *fleet) start(name string) {
 	}
 	o := Config{Member: name, Cluster: cluster, History: true, disk: disk.writeLog, snapshotBytes: every(f.snapshotBytes)}
 	o.HistoryFileBytes = 16 << 10
-	o.intercept = func(m node.StateMachine) node.StateMachine { return witnessMachine{m, f.witness, f.audit, self} }
+	o.intercept = func(m node.StateMachine) node.StateMachine { return checkedMachine{m, f.checker, f.audit, self} }
 	j, err := Open(disk.dir, o)
 	if err != nil {
 		scope.close()

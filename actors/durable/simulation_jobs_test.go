@@ -116,7 +116,7 @@ func (w *workload) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Response
 	if m == nil {
 		return nil, net.ErrClosed
 	}
-	resp, err := w.fleet.witness.roundTrip(ctx, m, req)
+	resp, err := w.fleet.checker.roundTrip(ctx, m, req)
 	if m.disk.isOff() || resp.GetError().GetReason() == pb.Reason_REASON_STOPPED {
 		return nil, net.ErrClosed
 	}

@@ -61,7 +61,7 @@ func TestSimulation(t *testing.T) {
 }
 
 // This is the control for TestSimulation. Each new leader's clock jumps by 0.3 s, as it might if it
-// followed the wall clock (E5). The witness must notice that, and the jobs must notice overlapping
+// followed the wall clock (E5). The checker must notice that, and the jobs must notice overlapping
 // leases.
 func TestSimulationDetectsClockJump(t *testing.T) {
 	t.Parallel()
@@ -71,10 +71,10 @@ func TestSimulationDetectsClockJump(t *testing.T) {
 		s := newSimulation(t, 1)
 		defer s.close()
 		s.awaitRecovery()
-		witnessTrace := newTrace() // so that the witness does not end the run
-		s.fleet.witness.mu.Lock()
-		s.fleet.witness.trace = witnessTrace
-		s.fleet.witness.mu.Unlock()
+		checkerTrace := newTrace() // so that the checker does not end the run
+		s.fleet.checker.mu.Lock()
+		s.fleet.checker.trace = checkerTrace
+		s.fleet.checker.mu.Unlock()
 		ctx, cancel := context.WithTimeout(s.trace.ctx, 5*time.Minute)
 		defer cancel()
 		var jobs sync.WaitGroup
@@ -93,7 +93,7 @@ func TestSimulationDetectsClockJump(t *testing.T) {
 		}
 		jobs.Wait()
 		wantError(t, s.trace.err(), "overlapping leases")
-		wantError(t, witnessTrace.err(), "fast clock")
+		wantError(t, checkerTrace.err(), "fast clock")
 	})
 }
 
@@ -257,7 +257,7 @@ func (s *simulation) checkDirectories() {
 		return
 	}
 	members := s.fleet.running()
-	var all []*chapter
+	var all []*segment
 	for _, m := range members {
 		found := splitAtGaps("the search through "+m.Member(), m.searchAll().Events)
 		if _, err := addUp(found); err != nil {
@@ -275,11 +275,11 @@ func (s *simulation) checkDirectories() {
 		if _, err := Verify(m.dir, nil); err != nil {
 			s.trace.failf("invalid directory: %v", err)
 		}
-		chapters := readChapters(s.t, m.dir)
-		if _, err := checkHistory(chapters, state); err != nil {
+		segments := readSegments(s.t, m.dir)
+		if _, err := checkHistory(segments, state); err != nil {
 			s.trace.failf("wrong history of %s: %v", m.Member(), err)
 		}
-		all = append(all, chapters...)
+		all = append(all, segments...)
 	}
 	if err := compareHistories(all); err != nil {
 		s.trace.failf("wrong history: %v", err)

@@ -152,7 +152,7 @@ func (j *Joiner) Join(ctx context.Context, dialer *peer.Dialer) (err error) {
 
 	id := j.Report().Identity
 	if len(id.Founders) > 0 && j.stored.Index == 0 {
-		if err := j.config.Store.Found(id.Founders, j.config.WriteEmptyState); err != nil {
+		if err := j.config.Store.Bootstrap(id.Founders, j.config.WriteEmptyState); err != nil {
 			return err
 		}
 	}

@@ -57,7 +57,7 @@ func foundStore(t *testing.T, o store.Options) *store.Store {
 	s, _, err := store.Open(filetest.TempDir(t), o)
 	must(t, err)
 	t.Cleanup(func() { _ = s.Close() })
-	must(t, s.Found(founders, writeNoState))
+	must(t, s.Bootstrap(founders, writeNoState))
 	return s
 }
 

@@ -80,7 +80,7 @@ func startAlone(t *testing.T, o store.Options) (n *Node, m *testMachine, stop fu
 		t.Fatal(err)
 	}
 	noState := func(io.Writer) error { return nil }
-	if err := s.Found([]member.Member{self}, noState); err != nil {
+	if err := s.Bootstrap([]member.Member{self}, noState); err != nil {
 		t.Fatal(err)
 	}
 	ctx, stop := context.WithCancel(t.Context())

@@ -55,7 +55,7 @@ type testStore struct {
 func newStore(t *testing.T) testStore {
 	s := reopen(t, tempDir(t), Options{})
 	must(t, s.SetIdentity(member.Identity{Format: member.Format, Name: "a", ID: 1}))
-	must(t, s.Found(founders, writeState))
+	must(t, s.Bootstrap(founders, writeState))
 	return s
 }
 

@@ -270,8 +270,8 @@ func (s *Store) prepareOverwrite(index uint64) error {
 // Sync makes the commit index durable.
 func (s *Store) Sync() error { return s.logError(s.log.sync()) }
 
-// Found stores the first snapshot of a new cluster in an empty store.
-func (s *Store) Found(founders []member.Member, writeState func(io.Writer) error) error {
+// Bootstrap stores the first snapshot of a new cluster in an empty store.
+func (s *Store) Bootstrap(founders []member.Member, writeState func(io.Writer) error) error {
 	first := Position{Term: firstTerm, Index: 1}
 	staged, err := s.stage(first, &member.Table{Members: founders}, writeState)
 	if err != nil {

@@ -234,7 +234,7 @@ func TestInterruptedCreationIsResumed(t *testing.T) {
 	}
 
 	// A log that has been used is no leftover.
-	must(t, s.Found(founders, writeState))
+	must(t, s.Bootstrap(founders, writeState))
 	must(t, s.Close())
 	must(t, os.RemoveAll(filepath.Join(dir, SnapshotDir)))
 	if _, _, err := Open(dir, Options{}); !errors.Is(err, ErrCorrupt) {
@@ -319,7 +319,7 @@ func TestFoundStoresNoTermWithoutTheSnapshot(t *testing.T) {
 		}
 		return err
 	}
-	must(t, s.Found(founders, writeState))
+	must(t, s.Bootstrap(founders, writeState))
 }
 
 func TestMembershipBeforeTheFirstSnapshot(t *testing.T) {

@@ -147,7 +147,7 @@ func TestConsoleRevokeRechecksItsTarget(t *testing.T) {
 }
 
 // The scenarios share a tab, because opening one takes longer than any of them.
-func TestConsoleBlamesTheRightJob(t *testing.T) {
+func TestConsoleNamesTheResponsibleJob(t *testing.T) {
 	t.Parallel()
 	history := new(past)
 	history.job(900, "cron", "h").
