@@ -14,8 +14,8 @@ import (
 )
 
 // net/http does not limit connections, so this file does. Those that have not authenticated share
-// one small limit, and the others count against their user. Neither strangers nor one user can then
-// use up the connections that other users need for their keepalives.
+// one small limit, and the others count against their user's quota. A flood of unauthenticated
+// connections therefore cannot displace those that carry keepalives.
 
 // A connection is anonymous until it carries an authenticated request.
 const (
