@@ -139,7 +139,7 @@ func TestHistoryChecksDetectCorruption(t *testing.T) {
 		}
 		state := m.records()
 		intact := m.stopAndCheckHistory(0)
-		for want, corrupt := range map[string]func(first, last *segment){
+		for want, modify := range map[string]func(first, last *segment){
 			"it follows revision":    func(c, _ *segment) { c.events = slices.Insert(c.events, 1, c.events[0]) },
 			"begins with":            func(c, _ *segment) { c.events = c.events[1:] },
 			"repeats":                func(_, c *segment) { slices.Reverse(c.repeated) },
@@ -148,7 +148,7 @@ func TestHistoryChecksDetectCorruption(t *testing.T) {
 			"differs from":           func(c, _ *segment) { c.events[0].Session.Name = "other" },
 		} {
 			segments := readSegments(t, m.dir)
-			corrupt(segments[0], segments[len(segments)-1])
+			modify(segments[0], segments[len(segments)-1])
 			_, err := checkHistory(segments, state)
 			wantError(t, cmp.Or(err, compareHistories(slices.Concat(intact, segments))), want)
 		}

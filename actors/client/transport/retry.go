@@ -64,8 +64,8 @@ func (c *Call) finalError(err error, latest bool) error {
 	return rejectedError{detail}
 }
 
-// isRejected reports whether err rejects the client, and is not just the opinion of a few endpoints.
-// The caller must hold mu.
+// isRejected reports whether err rejects the client, and is not just the opinion of a few
+// endpoints. The caller must hold mu.
 func (c *Call) isRejected(err error) bool {
 	return isClientRejected(err) && (c.race == nil || mostReject(c.client.network.currentEndpoints(), c.race.failures))
 }
