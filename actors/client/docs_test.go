@@ -26,7 +26,7 @@ func TestProtocolTranscriptMatchesServer(t *testing.T) {
 	address, _ := serve(t, startEngine(t), server.Config{})
 	pattern := regexp.MustCompile(`(?m)^> ([\w/]+) (.*)\n< (.*(?:\n .*)*)`)
 	exchanges := pattern.FindAllStringSubmatch(readDocument(t, "reference/protocol.md"), -1)
-	wantEqual(t, "exchanges", len(exchanges), 18)
+	wantEqual(t, "exchanges", len(exchanges), 23)
 	var id, reason string
 	for _, exchange := range exchanges {
 		method := exchange[1]
