@@ -63,8 +63,8 @@ func (s *Session) Detach() {
 	}
 }
 
-// enter makes Close cancel g, and wait for a call of leave.
-func (s *Session) enter(g *Group) error {
+// beginJob makes Close cancel g, and wait for a call of endJob.
+func (s *Session) beginJob(g *Group) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closing {
@@ -74,7 +74,7 @@ func (s *Session) enter(g *Group) error {
 	return nil
 }
 
-func (s *Session) leave() {
+func (s *Session) endJob() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.running = nil
@@ -113,7 +113,7 @@ func (s *Session) close() error {
 
 // beginClose cancels the session's leases and its job. It returns the leases whose holder has not
 // been told of a revocation, and reports whether all leases had timed out (N7). If a job is
-// running, it also returns a channel that is closed once that job has left.
+// running, it also returns a channel that is closed once that job has ended.
 func (s *Session) beginClose() (unverified []*Lease, expired bool, idle <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -131,7 +131,8 @@ func (s *Session) beginClose() (unverified []*Lease, expired bool, idle <-chan s
 	}
 	expired = len(timedOut) > 0 && len(timedOut) == len(s.leases)
 	if !expired {
-		// CloseSession has one cause for all leases, so report these expiries one by one (N7).
+		// Operators should see which leases have expired, but CloseSession can only say that of all
+		// or none. So release the expired ones separately (N7).
 		for _, l := range timedOut {
 			l.released = true
 			l.queueRelease(false)
@@ -176,8 +177,10 @@ func (s *Session) sendClose(expired bool) (*pb.CloseSessionResponse, error) {
 	return r.GetCloseSession(), err
 }
 
-// findLosses returns an error for each of the leases that is proven to have ended early (step 11).
-// resp is nil if the service has not responded.
+// findLosses returns an error for each of the leases that is proven to have ended early. The
+// response to CloseSession lists the leases that the session still had, so one that is missing
+// before its deadline was revoked by force. If that happened after the last keepalive, this is the
+// only way to learn of it. resp is nil if the service has not responded.
 func (s *Session) findLosses(leases []*Lease, resp *pb.CloseSessionResponse) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -2,8 +2,8 @@
 //
 // A member that has lost its disk has forgotten its votes and the entries that it acknowledged. A
 // member with an empty directory therefore starts Raft in only two cases: the whole cluster is new
-// (found.go), or the leader of a running cluster invites it under its new ID. A member that is a
-// cluster by itself first makes sure that no listed member holds another one (alone.go).
+// (bootstrap.go), or the leader of a running cluster invites it under its new ID. A member that is
+// a cluster by itself first makes sure that no listed member holds another one (alone.go).
 package join
 
 import (
@@ -152,7 +152,7 @@ func (j *Joiner) Join(ctx context.Context, dialer *peer.Dialer) (err error) {
 
 	id := j.Report().Identity
 	if len(id.Founders) > 0 && j.stored.Index == 0 {
-		if err := j.config.Store.Found(id.Founders, j.config.WriteEmptyState); err != nil {
+		if err := j.config.Store.Bootstrap(id.Founders, j.config.WriteEmptyState); err != nil {
 			return err
 		}
 	}
