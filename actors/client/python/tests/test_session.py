@@ -519,6 +519,19 @@ def test_call_starts_over_in_the_same_session(sim, client, outcome):
     assert methods(sim)[1:-1] == ["Acquire", "CancelAcquire", "Acquire"]
 
 
+def test_interrupt_between_attempts_does_not_wait_for_the_cleanup_again(sim, session):
+    async def interrupt(flag, deadline):
+        if sim.bodies("CancelAcquire") and sim.time < 1:
+            sim.run(1 - sim.time)
+            raise KeyboardInterrupt
+        sim.run(0.01, flag.is_set)
+
+    sim.script["Acquire"] = [status("DEADLOCK")]
+    sim.script["CancelAcquire"] = [Late(2)]
+    pytest.raises(KeyboardInterrupt, simulated._clock.run, session.lock("a")._enter(interrupt))
+    assert sim.time == about(1)
+
+
 @pytest.mark.parametrize("aborts, warnings", [(9, 0), (10, 1), (25, 1)])
 def test_repeated_victim_warns_only_at_its_tenth_abort(sim, caplog, aborts, warnings):
     sim.script["Acquire"] = [status("DEADLOCK")] * aborts

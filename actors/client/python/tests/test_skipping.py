@@ -218,6 +218,20 @@ def test_recording_gives_up_after_30_seconds_and_only_then_releases(sim, scripte
     assert min(sim.times("Release") + sim.times("CloseSession")) == about(30)
 
 
+def test_interrupted_job_closes_its_session_only_after_the_record(sim, scripted):
+    async def interrupt(flag, deadline):
+        if sim.bodies("MarkDone"):
+            raise KeyboardInterrupt
+        sim.run(0.01, flag.is_set)
+
+    sim.script["MarkDone"] = [Late(2)]
+    block = scripted.lock_all([simulated.Lock("a", once="v"), "b"])
+    simulated._clock.run(block._enter(interrupt))
+    pytest.raises(KeyboardInterrupt, block.__exit__, None, None, None)
+    sim.run(3)
+    assert sim.times("CloseSession") == [about(sim.times("MarkDone")[0] + 2)]
+
+
 def test_cancellation_does_not_stop_the_record_or_release_before_it(proxy, client):
     writing, proceed = threading.Event(), threading.Event()
 
