@@ -154,7 +154,7 @@ async def wait_blocking(flag: Flag, deadline: float) -> None:
     queue = queue_of(hub)
     if hub.main_hub:  # the hub of a pool's worker is destroyed with its thread
         use_hub(queue)
-    with flag.calling(lambda: queue.post(woken.set)):
+    with queue.waiting(), flag.calling(lambda: queue.post(woken.set)):
         woken.wait(until(deadline))
 
 

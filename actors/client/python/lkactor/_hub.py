@@ -7,7 +7,8 @@ to an async watcher leaves that count alone.
 """
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from typing import Any
 
 
@@ -19,6 +20,26 @@ class HubQueue:
         self._callbacks: deque[Callable[[], object]] = deque()
         self._watcher = loop.async_(ref=False)  # it must not keep an idle hub running
         self._watcher.start(self._schedule)
+        self._fallback = loop.check(ref=False)
+        self._waiters = 0
+
+    @contextmanager
+    def waiting(self) -> Iterator[None]:
+        """Also look for callbacks at every turn of the loop, for the duration of a with block.
+
+        After a fork that bypasses gevent, as uWSGI's does, another process can consume the async
+        watcher's signal. libev then takes it for pending, and sends no more.
+        """
+        self._waiters += 1
+        try:
+            if not self._fallback.active:
+                self._fallback.start(self._schedule)
+            yield
+        finally:
+            self._waiters -= 1
+            if self._waiters == 0:
+                with suppress(ValueError):  # the hub has been destroyed
+                    self._fallback.stop()
 
     def post(self, callback: Callable[[], object]) -> None:
         """Have the hub call callback. Raise ValueError if the hub has been destroyed."""

@@ -15,6 +15,16 @@ PATCH = "from gevent import monkey; monkey.patch_all()"
 CLIENT = 'import lkactor; client = lkactor.Client(ttl=3, api_key_file="api.key"); client.read("a", "k")'
 # ctypes releases the GIL, as a database driver does, but no other greenlet runs meanwhile.
 LONG_CALL = "ctypes.CDLL(None).sleep(4)"
+WAIT = """
+import gevent
+from lkactor import _clock
+_clock.MAX_WAIT = 3600  # only a wake-up ends the wait
+
+def wait_once(delay=0):
+    flag = _clock.Flag()
+    gevent.spawn_later(delay, flag.set)
+    _clock.run(_clock.wait_blocking(flag, float("inf")))
+"""
 
 
 @pytest.fixture(autouse=True)
@@ -148,3 +158,32 @@ def test_background_thread_schedules_no_callback_on_the_loop(secure):
         print(threads == {thread()})
     """
     assert run_script([textwrap.dedent(record_threads), PATCH, CLIENT], code) == "True\n"
+
+
+def test_client_does_not_keep_an_idle_hub_running():
+    assert run_script([PATCH, WAIT], "wait_once(); print(gevent.wait(timeout=30))") == "True\n"
+
+
+def test_busy_hub_wakes_a_greenlet_whose_signal_is_lost():
+    """A child that was forked without gevent's hooks can read the signal in its parent's place."""
+    lose_signals = """
+        import gevent
+        from gevent.libev import corecext
+
+        class Deaf(corecext.async_):
+            def send(self):
+                pass
+
+        class Loop(corecext.loop):
+            def async_(self, ref=True, priority=None):
+                return Deaf(self, ref, priority)
+
+        gevent.config.loop = Loop
+    """
+    code = """
+        waiters = [gevent.spawn(wait_once, delay) for delay in (0, 0.05)]
+        for _ in range(20):
+            gevent.sleep(0.01)
+        print(all(waiter.successful() for waiter in waiters))
+    """
+    assert run_script([textwrap.dedent(lose_signals), PATCH, WAIT], code) == "True\n"
