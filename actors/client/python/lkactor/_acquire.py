@@ -18,8 +18,8 @@ from ._status import locked_error, with_size
 from ._wire import QUEUED, Message, duration
 
 MAX_POLL = 20.0  # the longest that the service parks a call
-CHECK_MOVES_EVERY = 30.0  # whether a waiting job has moved to a lock that its caller holds
-REPORT_WAIT_AFTER = 3.0
+CHECK_MOVES_EVERY = 30.0  # how often a waiting set checks for a lock that its caller holds
+REPORT_WAIT_AFTER = 3.0  # how long a job waits before it logs the reason
 REFRESH_TIMEOUT = 1.0  # how long that report waits to learn the current holders
 
 
@@ -27,7 +27,7 @@ class WaitReport:
     """Logs a job's long wait, and then its end. The application's own thread runs the handlers."""
 
     def __init__(self) -> None:
-        self._lock = ""  # that the last message is about
+        self._lock = ""  # the lock that the last message is about
         self._current = False  # whether the last message still says what the wait is for
         self._since = now()
 
@@ -64,10 +64,10 @@ class Acquirer:
         self._deadline = deadline
         self._busy_at = -math.inf  # when a response last showed that a lock was busy
 
-    async def acquire(self, request: Request, owned: dict[str, Request]) -> None:
+    async def acquire(self, request: Request, by_lock: dict[str, Request]) -> None:
         """Get a lease on each lock of a request, which the service grants as a whole (N15).
 
-        The requests for the further leases of a set are added to owned.
+        The requests for the further leases of a set are added to by_lock.
         """
         state = self._state
         state.check()
@@ -95,7 +95,7 @@ class Acquirer:
                 await self._check_other_nesting(request, respond_by)
                 result = await self._poll(request, body, result.response)
                 respond_by = max(respond_by, now() + state.connect_timeout)
-            if state.accept(request, result, self._keepalives.record, owned):
+            if state.accept(request, result, self._keepalives.record, by_lock):
                 return
             expiries.count(now() - result.sent)
 

@@ -33,6 +33,7 @@ class Cleaner:
         return self._state.inspect(self._inspect)
 
     def _inspect(self, request: Request) -> float:
+        """Start the request's cleanup if it is due. This runs under the session's mutex."""
         if request.caller.is_stranded():
             stop_leases([request], LOOP_CLOSED)
             request.done = True

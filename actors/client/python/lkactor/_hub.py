@@ -1,9 +1,9 @@
-"""Passing work from any thread to a gevent hub.
+"""Waking greenlets from other threads, by passing callbacks to their gevent hub.
 
-gevent's run_callback_threadsafe is not safe. It increments libev's count of active watchers, which
-the hub's thread decrements without the GIL whenever a timer expires. If an increment is lost, the
-hub later takes a waiting greenlet for a deadlock, and raises LoopExit in the application. Sending
-to an async watcher leaves that count alone.
+gevent offers run_callback_threadsafe for this, but it has a race. It increments libev's count of
+active watchers, which the hub's thread decrements without the GIL whenever a timer expires. If an
+increment is lost, the hub later takes a waiting greenlet for a deadlock, and raises LoopExit in the
+application. Sending to an async watcher leaves that count alone.
 """
 
 from collections import deque
@@ -13,7 +13,10 @@ from typing import Any
 
 
 class HubQueue:
-    """The callbacks that a hub has yet to run: a few for each waiting greenlet, and for the log."""
+    """The callbacks that a hub has yet to run. Only post may be called from another thread.
+
+    The queue needs no limit, because it holds only a few for each waiting greenlet and for the log.
+    """
 
     def __init__(self, loop: Any) -> None:
         self._loop = loop

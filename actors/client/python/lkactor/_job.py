@@ -22,8 +22,8 @@ class Job:
     instead of failing. It keeps its session, and with it the age that deadlock detection favors.
 
     Attributes:
-        requests: Those of the current attempt, by lock. The caller must mark them as done and
-            finish them, even if acquire fails.
+        requests: The requests of the current attempt, by lock. Even if acquire fails, the caller
+            must mark them as done and pass them to SessionState.finish.
     """
 
     def __init__(self, state: SessionState, keepalives: KeepAliveSender, wait: Waiter, options: Options) -> None:

@@ -23,7 +23,7 @@ class KeepAliveSender:
     def __init__(self, state: SessionState) -> None:
         self.record = KeepAliveRecord(state.ttl, now(), state.transport.problem)
         self._state = state
-        self._poll: Call | None = None  # the latest that can replace keepalives
+        self._poll: Call | None = None  # the latest poll that can replace keepalives
 
     def start(self, opened: float) -> None:
         """Begin to send keepalives. opened is when the successful OpenSession was sent."""

@@ -1,4 +1,4 @@
-"""What is needed to explain why keepalives did not extend a lease in time."""
+"""A session's keepalive history, from which LeaseLostError explains why a lease has expired."""
 
 import logging
 from collections.abc import Callable

@@ -1,4 +1,4 @@
-"""Opening a session at the service, looking after it, and closing it.
+"""Opening a session at the service, running its cleanups and warnings, and closing it.
 
 One task of the background thread does all three. The application only waits for it, so a
 KeyboardInterrupt cannot leave a session open.
@@ -25,7 +25,11 @@ from ._wire import Message, duration
 
 
 class Lifecycle:
-    """The background task of one session. It also closes the session if owner's loop is closed."""
+    """The background task of one session.
+
+    If the event loop of the task that opened the session is closed, that task can never close the
+    session, so this one does.
+    """
 
     def __init__(self, state: SessionState, keepalives: KeepAliveSender, watchdog: Watchdog, owner: Caller) -> None:
         self._state = state
@@ -33,7 +37,7 @@ class Lifecycle:
         self._watchdog = watchdog
         self._owner = owner
         self._opened = Flag()
-        self._open_failure = ""  # of the latest attempt
+        self._open_failure = ""  # why the latest attempt failed
         self._open_error: Exception | None = None
         self._closed = Flag()
         self._close_response: Message = {}

@@ -1,4 +1,4 @@
-"""Session, and the course of a with block that holds locks in it.
+"""The Session class, and the steps of a with block that holds locks in a session.
 
 The parts of a session each have a module, and own their state:
 
@@ -8,6 +8,9 @@ The parts of a session each have a module, and own their state:
     _keepalive       extending the session and its leases    the background thread
     _cleanup         releasing leases, canceling acquires    the background thread
     _watchdog        warning about blocks that do not stop   the background thread
+
+Read _request first. It explains how the threads divide the work, so that KeyboardInterrupt cannot
+leave a lock held.
 """
 
 import logging

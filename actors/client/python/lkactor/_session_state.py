@@ -39,7 +39,8 @@ class SessionState:
         changed: Set and replaced at each change. Read it before checking a condition, and then wait
             for it, so that no change is missed.
         last_seq: The number of the latest acquire.
-        ended: Whether the session has ended for this client. The service may not know yet.
+        ended: Whether the session has ended for this client. The service may not know yet. It may
+            be set without the mutex, as a step that no interrupt can split; end must follow.
         stopping: Whether a close is waiting for blocks to end, or has given up on them.
     """
 
@@ -85,10 +86,12 @@ class SessionState:
         _request.acquiring.add(request)
         return True
 
-    def accept(self, request: Request, result: Result, keepalives: KeepAliveRecord, owned: dict[str, Request]) -> bool:
+    def accept(
+        self, request: Request, result: Result, keepalives: KeepAliveRecord, by_lock: dict[str, Request]
+    ) -> bool:
         """Apply the final response to an acquire, and raise its error unless it is a grant.
 
-        Each further lease of a set gets a request of its own, which is added to owned, by lock.
+        Each further lease of a set gets a request of its own, which is added to by_lock.
         False means that the grant took so long that its leases may have expired, so ask again.
         """
         lock = request.lock_of(result.response)
@@ -111,7 +114,7 @@ class SessionState:
             # so an interrupt leaves none behind.
             for lease in leases[1:]:
                 held = replace(request, lock=lease.lock, lease=lease, poll=None)
-                owned[lease.lock] = held
+                by_lock[lease.lock] = held
                 self._requests[held] = None
             request.lease = leases[0]
             self._notify()
@@ -192,7 +195,10 @@ class SessionState:
             self._aborts = 0
 
     def inspect(self, visit: Callable[[Request], float]) -> float:
-        """Visit each request under the mutex, unless the session has ended. Return the minimum."""
+        """Call visit for each request, and return the earliest of the times that it returns.
+
+        visit runs under the mutex, so it must not wait. An ended session visits nothing.
+        """
         with self._mutex:
             if self.ended:
                 return math.inf

@@ -1,4 +1,4 @@
-"""The exceptions for the responses to an acquire that grant nothing."""
+"""Turning the response to an acquire that was not granted into an exception."""
 
 from . import errors
 from ._lock import Lock
