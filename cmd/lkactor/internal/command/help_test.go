@@ -46,3 +46,10 @@ func TestVersionFlagMatchesVersionCommand(t *testing.T) {
 		t.Errorf("exit code %d, stdout %q, stderr %q; want 0, %q", code, got, stderr, want)
 	}
 }
+
+func TestSuggestionIsIndentedWithSpaces(t *testing.T) {
+	_, _, stderr := invoke(t, []string{"pools"}, nil)
+	if !strings.Contains(stderr, "Did you mean this?\n  pool\n") {
+		t.Errorf("got %q, want a suggestion of pool", stderr)
+	}
+}

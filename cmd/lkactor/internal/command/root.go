@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -56,6 +57,8 @@ func Run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 		err = errors.New("no command")
 	}
 	if err != nil && !started {
+		// Cobra indents its suggestions with a tab, which would be escaped like any control character.
+		err = errors.New(strings.ReplaceAll(err.Error(), "\n\t", "\n  "))
 		err = &cli.UsageError{Err: err, Path: cmd.CommandPath()}
 	}
 	if out.Failed != nil {
