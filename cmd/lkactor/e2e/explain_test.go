@@ -80,7 +80,7 @@ func TestExplainFindsAnOldPauseThroughTheService(t *testing.T) {
 
 	sh.run("lkactor explain --at 1h", 0, `P:\n  paused by user "ops" at `)
 	sh.run("lkactor explain --client etl", 0, `queued at position 1 \(shared\); paused by user "ops"`)
-	sh.run("lkactor explain --problems", 0, `10s of that while paused by user "ops"`)
+	sh.run("lkactor explain --problems", 0, `10s of that during the pause that began at .*by user "ops"`)
 }
 
 func TestViewerInvestigatesWithoutTheDisk(t *testing.T) {

@@ -43,7 +43,7 @@ func TestExplainNamesASize(t *testing.T) {
 		r := recordPause(t, endFile)
 		for _, flags := range []string{"", "--lock P"} {
 			r.explain(flags,
-				`P: user "ops" paused the pool; its jobs name the limit 4`+"\n",
+				`P: user "ops" paused the pool; its jobs ask for the limit 4`+"\n",
 				`"job" queued at position 1 (shared); paused by user "ops" at 03:00:02`+"\n",
 				`with token 2 after waiting 2s (user "ops" set the pool's size to 1)`,
 				`"late" queued at position 1 (shared); resized to 1 by user "ops" at 03:00:05; held by "job"`,
@@ -51,14 +51,28 @@ func TestExplainNamesASize(t *testing.T) {
 				"3 clients", "0 deadlocks, 3 resizes\n", "!snapshot")
 		}
 		r.explain("--client job", `paused by user "ops"`, `P: user "ops" set the pool's size to 1`,
-			"!paused the pool", "!removed", "2s of that while paused")
+			"!paused the pool", "!removed", "2s of that during the pause")
 		r.explain("--json", `"event":"size_set"`, `"size":0,"resized_by":"ops"`, `"event":"size_removed"`)
 		r.explain("--problems", "No problems found", "!first", "P: 3s in 2 waits, longest 2s\n"+
-			`    2s of that while paused by user "ops" at 2026-03-01T03:00:02.000Z`+"\n"+
+			`    2s of that during the pause that began at 2026-03-01T03:00:02.000Z (by user "ops")`+"\n"+
 			`    1s of that while resized to 1 by user "ops" at 2026-03-01T03:00:05.000Z`+"\n")
-		r.explain("--problems --from 2026-03-01T03:00:04Z", "1s of that while paused")
-		r.explain("--problems --to 2026-03-01T03:00:04Z", "1s of that while paused", "!resized")
-		r.explain("--problems --from 2026-03-01T03:00:05.5Z", "!paused", "resized to 1")
+		r.explain("--problems --from 2026-03-01T03:00:04Z", "1s of that during the pause")
+		r.explain("--problems --to 2026-03-01T03:00:04Z", "1s of that during the pause", "!resized")
+		r.explain("--problems --from 2026-03-01T03:00:05.5Z", "!pause", "resized to 1")
+	}
+}
+
+func TestProblemsNameAPauseInForce(t *testing.T) {
+	for _, endFile := range []bool{false, true} {
+		r := recordPause(t, endFile)
+		r.explain("--problems --to 2026-03-01T03:00:04Z", "No problems found.\nBut P is still paused")
+		for _, flags := range []string{"", " --client first", " --client job", " --lock P"} {
+			r.explain("--problems"+flags, "No problems found", "!still paused")
+		}
+		r.resize("Q", new(uint32(0)))
+		r.resize("R", new(uint32(0)))
+		r.explain("--problems", "But Q and 1 other pool are still paused")
+		r.explain("--problems --lock P", "!still paused")
 	}
 }
 
@@ -86,7 +100,7 @@ func TestIdlePoolIsNotFree(t *testing.T) {
 	r.step(&pb.Request{Op: &pb.Request_Acquire{Acquire: try}})
 	r.member.EndFile()
 	r.removeFirstFile()
-	r.explain("", "paused the pool; its jobs name the limit 4 (from a snapshot)", "!resize")
+	r.explain("", "paused the pool; its jobs ask for the limit 4 (from a snapshot)", "!resize")
 	r.explain("--client try", `acquire by "try" rejected: paused by user "ops" at 03:00:03`+"\n")
 	r.explain("--at 2026-03-01T03:00:06Z --lock P", `paused by user "ops"`, "!free")
 	r.explain("--at 2026-03-01T03:00:06Z --json", `"size":0,"resized_by":"ops","resized_at":"2026-03-01T03:00:03Z"`)
@@ -104,7 +118,7 @@ func TestSizeIsForgottenAtAGap(t *testing.T) {
 	r.member.Start()
 	r.request("job", 1, slot(1))
 	r.close("first")
-	r.explain("", "has a gap", `"job" queued at position 1 (shared); held by "first"`, "!while paused")
+	r.explain("", "has a gap", `"job" queued at position 1 (shared); held by "first"`, "!during the pause")
 	r.explain("--at 2026-03-01T03:00:04.5Z", `1. "job"`, "!paused")
 	r.explain("--format html", `"size":true,"row":0,"from":1772334002,"to":1772334002,`)
 }

@@ -3,7 +3,9 @@ package incident
 import (
 	"fmt"
 	"io"
+	"slices"
 
+	"github.com/dustin/go-humanize/english"
 	"github.com/spf13/cobra"
 
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
@@ -177,6 +179,7 @@ func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writ
 	if isAfter(end, f.to) {
 		end = f.to
 	}
+	pauses := f.describePauses(waits.Paused())
 	ranking := waits.Ranking(end)
 	unchanged := f.qualify(log, "Nothing changed", " in this period")
 	if hidMoves {
@@ -196,7 +199,7 @@ func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writ
 	case f.json:
 		return nil
 	}
-	if err := f.printConclusion(w, log, &summary, losses, lost); err != nil {
+	if err := f.printConclusion(w, log, &summary, losses, lost, pauses); err != nil {
 		return err
 	}
 	_, err = io.WriteString(w, ranking)
@@ -204,8 +207,9 @@ func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writ
 }
 
 // printConclusion explains the given losses, which are the first of lost, and prints the summary.
+// A pause is not a problem, but it stops jobs, so pauses follows the finding that there were none.
 func (f *explainFlags) printConclusion(
-	w io.Writer, log *trace.Log, summary *trace.Summary, losses []*trace.Loss, lost int,
+	w io.Writer, log *trace.Log, summary *trace.Summary, losses []*trace.Loss, lost int, pauses string,
 ) error {
 	text := ""
 	if f.problems && !summary.HasProblems() {
@@ -216,7 +220,7 @@ func (f *explainFlags) printConclusion(
 		if summary.HasGaps() {
 			finding += " outside the gaps"
 		}
-		text = f.qualify(log, finding, "")
+		text = f.qualify(log, finding, "") + pauses
 	}
 	for _, loss := range losses {
 		text += "\n" + loss.String() + "\n"
@@ -226,6 +230,19 @@ func (f *explainFlags) printConclusion(
 	}
 	_, err := fmt.Fprintf(w, "%s\n%s\n", text, summary)
 	return err
+}
+
+// describePauses returns a line about those of the paused pools that --lock selects, or "".
+func (f *explainFlags) describePauses(pools []string) string {
+	pools = slices.DeleteFunc(pools, func(pool string) bool { return f.lock != "" && pool != f.lock })
+	if len(pools) == 0 {
+		return ""
+	}
+	subject := escape.Terminal(pools[0]) + " is"
+	if others := len(pools) - 1; others > 0 {
+		subject = fmt.Sprintf("%s and %s are", escape.Terminal(pools[0]), english.Plural(others, "other pool", ""))
+	}
+	return "But " + subject + " still paused at the end of this period.\n"
 }
 
 // qualify returns a line that consists of a finding and its scope. If the period reaches into an

@@ -56,7 +56,7 @@ func (p *poolWaits) resize(next Pool) {
 func (p *poolWaits) ranking() (text string) {
 	p.resize(Pool{})
 	for _, size := range p.ranked {
-		text += fmt.Sprintf("    %s of that while %s\n", formatSeconds(size.seconds), size.pool.describeSize(new(Event)))
+		text += fmt.Sprintf("    %s of that %s\n", formatSeconds(size.seconds), size.pool.describePeriod(new(Event)))
 	}
 	return text
 }

@@ -33,6 +33,21 @@ func (p Pool) describeSize(e *Event) string {
 	return text
 }
 
+// describePeriod is like describeSize, but names the time for which the size was in force.
+func (p Pool) describePeriod(e *Event) string {
+	if !p.IsPaused() {
+		return "while " + p.describeSize(e)
+	}
+	text := "during the pause"
+	if p.ResizedAt.Valid {
+		text += " that began at " + e.format(p.ResizedAt)
+	}
+	if p.ResizedBy != "" {
+		text += " (by user " + escape.Quoted(p.ResizedBy) + ")"
+	}
+	return text
+}
+
 // IsResize reports whether e stores or removes the size of a pool.
 func (e *Event) IsResize() bool { return e.Kind == SizeSet || e.Kind == SizeRemoved }
 
@@ -74,7 +89,7 @@ func (h *historyTracer) describeResize(r *pb.Event) *Event {
 		e.others = append(e.others, request.session)
 	}
 	if r.Limit > 0 {
-		e.Text += fmt.Sprintf("; its jobs name the limit %d", r.Limit)
+		e.Text += fmt.Sprintf("; its jobs ask for the limit %d", r.Limit)
 	}
 	return e
 }

@@ -124,6 +124,18 @@ func (w *Waits) end(key holder, at Time) (seconds float64) {
 	return earlier + waited
 }
 
+// Paused returns the sorted names of the pools that are paused after the events so far. The caller
+// must call it before Ranking, which ends all sizes.
+func (w *Waits) Paused() (locks []string) {
+	for lock, waits := range w.pools {
+		if waits.current != nil && waits.current.pool.IsPaused() {
+			locks = append(locks, lock)
+		}
+	}
+	slices.Sort(locks)
+	return locks
+}
+
 // Ranking ends the remaining waits at the given time, and lists the locks with the most waiting. It
 // returns whole lines, or "" if no request has waited.
 func (w *Waits) Ranking(end Time) string {
