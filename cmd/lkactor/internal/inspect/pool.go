@@ -18,7 +18,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-var errSize = fmt.Errorf("the size must be a whole number from 0, which pauses the pool, to %d", uint32(math.MaxUint32))
+var errSize = errors.New("the size must be 0 (pause) or a positive whole number")
+
+const onlySemaphores = "A size affects only jobs that take the lock with --semaphore."
 
 // NewPool returns the command "lkactor pool".
 func NewPool() *cobra.Command {
@@ -31,25 +33,49 @@ already waiting. The size 0 pauses the pool.`,
 		Example: `  lkactor pool set db/pool 2
   lkactor pool list
   lkactor pool unset db/pool`,
-		Args: cli.ExactArgs(0, "the subcommand set, unset or list"),
+		Args: cobra.MatchAll(redirectPauseAndResume, cli.ExactArgs(0, "the subcommand set, unset or list")),
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(newPoolSet(), newPoolUnset(), newPoolList())
 	return cmd
 }
 
+// redirectPauseAndResume names the real command for two subcommands that users are likely to guess.
+func redirectPauseAndResume(_ *cobra.Command, args []string) error {
+	if len(args) == 0 {
+		return nil
+	}
+	lock := "LOCK"
+	if len(args) > 1 {
+		lock = args[1]
+	}
+	switch args[0] {
+	case "pause":
+		return fmt.Errorf("to pause a pool, run: %s 0", poolCommand("set", lock))
+	case "resume":
+		return fmt.Errorf("to resume a pool, run: %s", poolCommand("unset", lock))
+	}
+	return nil
+}
+
 func newPoolSet() *cobra.Command {
 	var size uint32
 	cmd := &cobra.Command{
 		Use:   "set LOCK SIZE",
-		Short: "Replace the limit that the jobs of a pool name",
-		Long: `Let SIZE jobs hold a pool at once, whatever limit they name. The size 0 pauses
-the pool. The size stays until 'lkactor pool unset', also across restarts of a
-server with a data directory. This requires the admin role on the lock.
+		Short: "Replace the limit that the jobs of a pool ask for",
+		Long: `Let SIZE jobs hold a pool at once, whatever limit they ask for. The size 0
+pauses the pool. The size stays until 'lkactor pool unset', also across restarts
+of a server with a data directory. This requires the admin role on the lock.
+
+A size affects only jobs that take the lock with --semaphore. It does not stop
+jobs that take it with --lock or --shared-lock.
 
 Running jobs go on, even if there are now too many. But if they wait for locks
 that the pool's waiters hold, a lower size can cause a deadlock, whose victims
 are aborted. Waiting jobs that hold other locks keep them during a pause.
+
+Waiting jobs count against their user's quota of sessions, so a long pause can
+block that user's other jobs. Give the pool's jobs --wait or --max-queue.
 
 A size above the jobs' limit gives them higher slots than they expect. Do not
 raise a pool whose slots stand for something, such as the GPUs of a machine.`,
@@ -57,6 +83,9 @@ raise a pool whose slots stand for something, such as the GPUs of a machine.`,
   lkactor pool set db/pool 0`,
 		Args: cobra.MatchAll(cli.ExactArgs(2, "a lock and a size"), func(_ *cobra.Command, args []string) error {
 			n, err := strconv.ParseUint(args[1], 10, 32)
+			if errors.Is(err, strconv.ErrRange) {
+				return fmt.Errorf("the size must be at most %d, got %q", uint32(math.MaxUint32), args[1])
+			}
 			if err != nil {
 				return fmt.Errorf("%w, got %q", errSize, args[1])
 			}
@@ -70,7 +99,7 @@ raise a pool whose slots stand for something, such as the GPUs of a machine.`,
 	return cli.ClientCommand(cmd, func(ctx context.Context, c *client.Client, args []string) error {
 		result, err := c.SetPoolSize(ctx, args[0], int(size), *force)
 		if errors.Is(err, client.ErrNotPool) {
-			return fmt.Errorf("%w\nIf the name is right and its jobs come later, add --force", err)
+			return fmt.Errorf("%w\n%s\nIf the name is right and such jobs come later, add --force", err, onlySemaphores)
 		}
 		if err != nil {
 			return resizeError(err)
@@ -96,15 +125,18 @@ func newPoolUnset() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "unset LOCK",
 		Short: "Let the jobs' own limit apply again",
-		Long: `Remove the size of a pool, which also ends a pause. The limit that the jobs name
-applies again, and not an earlier size. If that limit is below the size, this
-lowers the pool as 'lkactor pool set' would.`,
+		Long: `Remove the size of a pool, which also ends a pause. The limit that the jobs ask
+for applies again, and not an earlier size. If that limit is below the size,
+this lowers the pool as 'lkactor pool set' would.`,
 		Example: "  lkactor pool unset db/pool",
 		Args:    cli.ExactArgs(1, "one lock"),
 	}
 	out := cli.NewReporter(cmd)
 	return cli.ClientCommand(cmd, func(ctx context.Context, c *client.Client, args []string) error {
 		result, err := c.UnsetPoolSize(ctx, args[0])
+		if errors.Is(err, client.ErrNotPool) {
+			return fmt.Errorf("no size is stored for %q; check the name with 'lkactor pool list'", args[0])
+		}
 		if err != nil {
 			return resizeError(err)
 		}
@@ -112,10 +144,12 @@ lowers the pool as 'lkactor pool set' would.`,
 	})
 }
 
-// resizeError adds advice to an unknown outcome. A blind repeat could undo another admin's change.
+// resizeError adds advice to an unknown outcome. The request may still be on its way, so it can
+// overwrite a later change, and one look at the size does not settle the matter.
 func resizeError(err error) error {
 	if errors.Is(err, client.ErrOutcomeUnknown) {
-		return fmt.Errorf("%w\nThe size may have changed; check 'lkactor pool list' before you try again", err)
+		return fmt.Errorf("%w\nThe size may have changed or may still change, even after a later 'lkactor pool set'.\n"+
+			"Check 'lkactor pool list' now and again later", err)
 	}
 	return err
 }
@@ -124,27 +158,31 @@ func resizeError(err error) error {
 func printResize(out *cli.Reporter, lock string, size *uint32, r *client.ResizeResult) error {
 	if size != nil && r.Limit > 0 && *size > r.Limit {
 		cli.PrintLine(out.Cmd.ErrOrStderr(), fmt.Sprintf(
-			"lkactor: warning: the jobs name the limit %d and expect slots up to %d, but will get slots up to %d; "+
+			"lkactor: warning: the jobs ask for the limit %d and expect slots up to %d, but will get slots up to %d; "+
 				"if a slot stands for something, such as a GPU, lower the size now", r.Limit, r.Limit-1, *size-1))
 	}
 
-	lines := []string{fmt.Sprintf("The size of %s was %s, and is now %s. Jobs: %d holding, %d waiting.",
-		escape.Terminal(lock), sizeInForce(r.PreviousSize, r.Limit), sizeInForce(size, r.Limit),
-		r.HolderCount, r.WaiterCount)}
+	lines := []string{fmt.Sprintf("%s. Jobs: %d holding, %d waiting.",
+		describeChange(lock, size, r), r.HolderCount, r.WaiterCount)}
 	slots := r.Limit
 	if size != nil {
 		slots = *size
 	}
-	if slots > 0 && r.HolderCount > slots {
-		lines = append(lines, fmt.Sprintf("The running jobs go on, and the next starts when %d of them have ended.",
-			r.HolderCount-slots+1))
+	switch {
+	case size != nil && r.Limit == 0:
+		// The holders, if there are any, have not asked for slots, so the size says nothing about them.
+		lines = append(lines, onlySemaphores+" None is known so far.")
+	case isPause(size) && r.HolderCount > 0:
+		lines = append(lines, "The running jobs go on, and no other starts.")
+	case slots > 0 && r.HolderCount > slots:
+		lines = append(lines, "The running jobs go on, and "+nextStart(r.HolderCount, slots)+".")
 	}
 	if r.VictimCount > 0 {
 		lines = append(lines, fmt.Sprintf("The change caused a deadlock, and aborted %s; see 'lkactor explain --problems'.",
 			english.Plural(int(r.VictimCount), "waiting job", "")))
 	}
 	if isPause(size) {
-		lines = append(lines, "To resume it: "+unsetCommand(lock))
+		lines = append(lines, "To resume it: "+poolCommand("unset", lock))
 	}
 	fields := cli.Fields{
 		"lock":         lock,
@@ -158,8 +196,26 @@ func printResize(out *cli.Reporter, lock string, size *uint32, r *client.ResizeR
 	return out.Print(fields, "%s", strings.Join(lines, "\n"))
 }
 
-// sizeInForce describes the stored size of a pool, or else the limit of its jobs, which is 0 if it
-// is not known.
+// describeChange returns a sentence, without its period, that compares size with the previous one.
+func describeChange(lock string, size *uint32, r *client.ResizeResult) string {
+	name := escape.Terminal(lock)
+	before := sizeInForce(r.PreviousSize, r.Limit)
+	after := sizeInForce(size, r.Limit)
+	switch {
+	case before == after && isPause(size):
+		return name + " is already paused"
+	case before == after:
+		return fmt.Sprintf("The size of %s is already %s", name, after)
+	case before == "":
+		return fmt.Sprintf("The size of %s is now %s", name, after)
+	case after == "":
+		return fmt.Sprintf("The size of %s was %s, and is now removed", name, before)
+	}
+	return fmt.Sprintf("The size of %s was %s, and is now %s", name, before, after)
+}
+
+// sizeInForce describes the stored size of a pool, or else the limit of its jobs. It returns "" if
+// no size is stored and the limit is 0, which means that it is not known.
 func sizeInForce(size *uint32, limit uint32) string {
 	switch {
 	case isPause(size):
@@ -167,9 +223,24 @@ func sizeInForce(size *uint32, limit uint32) string {
 	case size != nil:
 		return fmt.Sprint(*size)
 	case limit == 0:
-		return "the jobs' limit"
+		return ""
 	}
 	return fmt.Sprintf("%d (the jobs' limit)", limit)
+}
+
+// nextStart returns a clause that says how many holders of a full pool must end before it has a
+// free slot. The pool must not be paused.
+func nextStart(holders, slots uint32) string {
+	switch mustEnd := holders - slots + 1; {
+	case holders == 1:
+		return "the next starts when it has ended"
+	case mustEnd == holders:
+		return "the next starts when all have ended"
+	case mustEnd == 1:
+		return "the next starts when one of them has ended"
+	default:
+		return fmt.Sprintf("the next starts when %d of them have ended", mustEnd)
+	}
 }
 
 func newPoolList() *cobra.Command {
@@ -177,7 +248,7 @@ func newPoolList() *cobra.Command {
 		Use:   "list [PREFIX]",
 		Short: "List the pools that are resized or paused",
 		Long: `List the pools that start with PREFIX and have a stored size. LIMIT is the limit
-that their jobs name, which applies again after 'lkactor pool unset'. For the
+that their jobs ask for, which applies again after 'lkactor pool unset'. For the
 other pools, see 'lkactor locks'.`,
 		Example: `  lkactor pool list
   lkactor pool list --json | jq -r 'select(.size == 0) | .name'`,
@@ -185,16 +256,22 @@ other pools, see 'lkactor locks'.`,
 	}
 	out := cli.NewReporter(cmd)
 	return cli.ClientCommand(cmd, func(ctx context.Context, c *client.Client, args []string) error {
-		pools, err := listPools(ctx, c, prefixArgument(args))
+		prefix := prefixArgument(args)
+		pools, err := listPools(ctx, c, prefix)
 		if err != nil {
 			return err
 		}
-		return poolTable.Print(out, pools)
+		table := poolTable
+		table.Empty = "No pool that you may see is resized or paused."
+		if prefix != "" {
+			table.Empty = fmt.Sprintf("No pool with the prefix %q that you may see is resized or paused.", prefix)
+		}
+		return table.Print(out, pools)
 	})
 }
 
 var poolTable = cli.Table[*pb.Lock]{
-	Header: []string{"LOCK", "SIZE", "LIMIT", "HOLDING", "WAITING", "SET BY", "SET"},
+	Header: []string{"LOCK", "SIZE", "LIMIT", "HOLDING", "WAITING", "SET BY", "CHANGED"},
 	Rows: func(lock *pb.Lock) [][]string {
 		limit := ""
 		if lock.Limit > 0 {
@@ -210,7 +287,6 @@ var poolTable = cli.Table[*pb.Lock]{
 			cli.Rounded(lock.ResizedAgo) + " ago",
 		}}
 	},
-	Empty: "No pool is resized or paused.",
 }
 
 // listPools returns the locks that start with prefix and have a stored size.
@@ -246,14 +322,15 @@ func describeResize(lock *pb.Lock) string {
 		text = "by " + escape.Terminal(lock.ResizedBy)
 	}
 	if lock.Limit > 0 {
-		text += fmt.Sprintf("; its jobs name the limit %d", lock.Limit)
+		text += fmt.Sprintf("; its jobs ask for the limit %d", lock.Limit)
 	}
 	return text
 }
 
-func unsetCommand(lock string) string {
+// poolCommand returns the shell command that applies a subcommand of "lkactor pool" to lock.
+func poolCommand(subcommand, lock string) string {
 	if strings.HasPrefix(lock, "-") {
-		return "lkactor pool unset -- " + shellWord(lock, "LOCK")
+		subcommand += " --"
 	}
-	return "lkactor pool unset " + shellWord(lock, "LOCK")
+	return "lkactor pool " + subcommand + " " + shellWord(lock, "LOCK")
 }

@@ -59,7 +59,7 @@ func why(t *testing.T, c *client.Client, name string) string {
 	return fmt.Sprintf("%s\nblocked by %s\n%s\n%s", object, tree.blocker, tree.blocker.remedy(), &tree.text)
 }
 
-func TestWhyBlamesAPause(t *testing.T) {
+func TestWhyNamesAPause(t *testing.T) {
 	f, c := newFleet(t)
 	f.AcquireSlot("running", "pool", 8)
 	resize(t, c, "pool", 0)
@@ -73,7 +73,7 @@ func TestWhyBlamesAPause(t *testing.T) {
 		{Lock: "pool", Mode: pb.Mode_MODE_SHARED, Limit: 8},
 	}})
 
-	const pause = "pool was paused 0s ago by an admin; its jobs name the limit 8"
+	const pause = "pool was paused 0s ago by an admin; its jobs ask for the limit 8"
 	for name, want := range map[string]string{
 		"pool":      pause,
 		"keeper":    pause,
@@ -85,7 +85,7 @@ func TestWhyBlamesAPause(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			got := why(t, c, name)
 			wantTexts(t, got, want, `"pause":true,"session":null,"size":0`,
-				"blocked by the pause of pool\nto resume it: lkactor pool unset pool\n")
+				"blocked by the pause of pool\nan admin can resume it: lkactor pool unset pool\n")
 			if strings.Contains(got, "revoke") || strings.Count(got, "pool unset") != 1 {
 				t.Errorf("want the pause's remedy once, and no other:\n%s", got)
 			}
@@ -96,13 +96,13 @@ func TestWhyBlamesAPause(t *testing.T) {
 	wantTexts(t, strings.Join(strings.Fields(overview), " "), "3 - - pool paused - 0s - -", "lkactor pool unset pool")
 }
 
-func TestWhyBlamesTheHolderIfThePauseDoesNotApply(t *testing.T) {
+func TestWhyNamesTheHolderIfThePauseDoesNotApply(t *testing.T) {
 	f, c := newFleet(t)
 	f.AcquireSlot("running", "pool", 8)
 	resize(t, c, "pool", 0)
 	f.Acquire("exclusive", "pool")
 	f.AcquireSlot("later", "pool", 8)
-	wantTexts(t, why(t, c, "exclusive"), "blocked by running", "to resume pool: lkactor pool unset pool")
+	wantTexts(t, why(t, c, "exclusive"), "blocked by running", "an admin can resume pool: lkactor pool unset pool")
 	wantTexts(t, why(t, c, "later"), "blocked by the pause")
 }
 
@@ -112,11 +112,42 @@ func TestWhyNamesASize(t *testing.T) {
 	f.AcquireSlot("running", "pool", 8)
 	f.AcquireSlot("job", "pool", 8)
 	for _, name := range []string{"pool", "job"} {
-		wantTexts(t, why(t, c, name), "blocked by running", `"pause":false`, `"size":1`,
-			"pool was resized to 1 slot 0s ago by an admin; its jobs name the limit 8")
+		wantTexts(t, why(t, c, name), "blocked by the size 1 of pool: 1 job is running", `"pause":false`, `"size":1`,
+			"pool was resized to 1 slot 0s ago by an admin; its jobs ask for the limit 8")
 	}
 	overview := printed(t, func(out *cli.Reporter) error { return printOverview(t.Context(), c, out) })
 	wantTexts(t, strings.Join(strings.Fields(overview), " "), "LOCK SIZE", "running - pool 1 ")
+}
+
+func TestWhyOffersToUndoALowerSize(t *testing.T) {
+	f, c := newFleet(t)
+	for i := range 4 {
+		f.AcquireSlot(fmt.Sprint("running", i), "pool", 4)
+	}
+	f.AcquireSlot("job", "pool", 4)
+	f.Acquire("exclusive", "pool")
+	for size, count := range map[int]string{1: "all", 2: "3 of them"} {
+		resize(t, c, "pool", size)
+		for _, name := range []string{"job", "pool"} {
+			got := why(t, c, name)
+			wantTexts(t, got, fmt.Sprintf("blocked by the size %d of pool: 4 jobs are running", size),
+				"when "+count+" have ended\nan admin can raise it: lkactor pool set pool SIZE\n", "lkactor pool unset pool")
+			if strings.Contains(got, "revoke") {
+				t.Errorf("want no revocation:\n%s", got)
+			}
+		}
+		wantTexts(t, why(t, c, "exclusive"), "blocked by running0")
+	}
+	resize(t, c, "pool", 4)
+	wantTexts(t, why(t, c, "job"), "blocked by running0")
+}
+
+func TestWhyNamesTheExclusiveHolderOfALoweredPool(t *testing.T) {
+	f, c := newFleet(t)
+	resize(t, c, "pool", 1)
+	f.Acquire("exclusive", "pool")
+	f.AcquireSlot("job", "pool", 4)
+	wantTexts(t, why(t, c, "job"), "blocked by exclusive")
 }
 
 func TestWhyNamesIdlePauses(t *testing.T) {
@@ -124,7 +155,7 @@ func TestWhyNamesIdlePauses(t *testing.T) {
 	for i := range maxPausedPools + 2 {
 		resize(t, c, fmt.Sprint("pool", i), 0)
 	}
-	wantTexts(t, why(t, c, "pool1"), "pool1 was paused", "to resume pool1: lkactor pool unset pool1")
+	wantTexts(t, why(t, c, "pool1"), "pool1 was paused", "an admin can resume pool1: lkactor pool unset pool1")
 	overview := printed(t, func(out *cli.Reporter) error { return printOverview(t.Context(), c, out) })
 	wantTexts(t, overview, "2 more pools not shown", "lkactor pool unset LOCK")
 }
@@ -160,7 +191,7 @@ func TestWatchNamesTheSize(t *testing.T) {
 
 func TestResizeErrors(t *testing.T) {
 	unknown := cli.ServiceError(resizeError(client.ErrOutcomeUnknown))
-	wantTexts(t, unknown.Error(), "check 'lkactor pool list'")
+	wantTexts(t, unknown.Error(), "may still change, even after a later", "now and again later")
 
 	_, c := newFleet(t)
 	for i := range 10_000 {

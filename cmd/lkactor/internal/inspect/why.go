@@ -52,7 +52,9 @@ had been held at its last refusal, and the longest comes first. If that exceeds
 the job's usual duration, the job probably hangs.
 
 SIZE appears if an admin has resized a pool. A pause is a root blocker of its
-own, which 'lkactor pool unset' ends. A last table lists up to 10 paused pools.`,
+own, which 'lkactor pool unset' ends. A last table lists up to 10 paused pools.
+If a job waits for a pool whose size is below its limit, the output begins with
+that size instead of a holder.`,
 		Example: `  lkactor why
   lkactor why nightly-report
   lkactor why --lock exports/daily --json | jq .blocker`,
@@ -308,6 +310,9 @@ func (t *waitTree) addLock(ctx context.Context, name string, depth int) error {
 		t.addWaiter(lock, w, depth)
 	}
 	if depth == 0 && lock.WaiterCount > 0 && len(candidates) > 0 {
+		if len(lock.Waiters) > 0 {
+			candidates[0].noteLowerSize(lock, lock.Waiters[0])
+		}
 		t.noteBlocker(candidates[0])
 	}
 	return nil
@@ -395,7 +400,9 @@ func (t *waitTree) addLink(
 		case slices.Contains(chain.ContinuesAt, h.Session.Id):
 			_, err = t.addChain(ctx, h.Session.Id, depth+2)
 		default:
-			t.noteBlocker(&blocker{lock: lock.Name, size: lock.Size, holder: h})
+			b := &blocker{lock: lock.Name, size: lock.Size, holder: h}
+			b.noteLowerSize(lock, link.Waiter)
+			t.noteBlocker(b)
 		}
 		if err != nil {
 			return err

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
@@ -18,6 +20,9 @@ type blocker struct {
 	holder  *pb.Holder  // nil unless it is a holder
 	minHold *pb.MinHold // nil unless it is a minimum hold
 
+	// lowered is the lock if the waiter is held back by its size more than by this holder, or nil.
+	lowered *pb.Lock
+
 	root *pb.GetStatsResponse_Blocker // set only in the list of root blockers
 }
 
@@ -25,6 +30,20 @@ func pauseOf(lock string) *blocker { return &blocker{lock: lock, size: new(uint3
 
 // isPause reports whether b, which may be nil, is a pause.
 func (b *blocker) isPause() bool { return b != nil && b.holder == nil && b.minHold == nil }
+
+// needsResize reports whether the remedy for b, which may be nil, is to change the size of its pool.
+func (b *blocker) needsResize() bool { return b.isPause() || b != nil && b.lowered != nil }
+
+// noteLowerSize records whether b holds a slot of a full pool whose size is below the limit that w
+// asks for. The wait is then an admin's decision: the holder is probably healthy, and revoking it
+// need not free a slot.
+func (b *blocker) noteLowerSize(lock *pb.Lock, w *pb.Waiter) {
+	isLowered := lock.Size != nil && 0 < *lock.Size && *lock.Size < w.Limit
+	holdsSlot := b.holder != nil && b.holder.Lease.Slot != nil
+	if isLowered && holdsSlot && lock.HolderCount >= *lock.Size {
+		b.lowered = lock
+	}
+}
 
 // blockersOf returns the minimum hold of lock, and the holders that are not circular.
 func blockersOf(lock *pb.Lock) (all []*blocker) {
@@ -53,10 +72,14 @@ func (b *blocker) token() int64 {
 	return b.minHold.GetToken()
 }
 
-// remedy says how to end exactly this lease, minimum hold or pause.
+// remedy says how to end exactly this lease, minimum hold or pause, or how to undo a lower size.
 func (b *blocker) remedy() string {
 	if b.isPause() {
-		return "to resume it: " + unsetCommand(b.lock)
+		return "an admin can resume it: " + poolCommand("unset", b.lock)
+	}
+	if b.lowered != nil {
+		return fmt.Sprintf("an admin can raise it: %s SIZE\nor return to the jobs' limit: %s",
+			poolCommand("set", b.lock), poolCommand("unset", b.lock))
 	}
 	if b.minHold != nil {
 		return "to clear it: " + b.revokeCommand(true)
@@ -70,6 +93,10 @@ func (b *blocker) remedy() string {
 func (b *blocker) String() string {
 	if b.isPause() {
 		return "the pause of " + escape.Terminal(b.lock)
+	}
+	if pool := b.lowered; pool != nil {
+		return fmt.Sprintf("the size %d of %s: %s running, and %s", *pool.Size, escape.Terminal(b.lock),
+			english.Plural(int(pool.HolderCount), "job is", "jobs are"), nextStart(pool.HolderCount, *pool.Size))
 	}
 	if b.minHold != nil {
 		return "the minimum hold on " + escape.Terminal(b.lock)

@@ -39,9 +39,9 @@ func printPausedPools(ctx context.Context, c *client.Client, out *cli.Reporter) 
 		return err
 	}
 	if len(pools) == 1 {
-		return out.Print(nil, "to resume it: %s", unsetCommand(pools[0].Name))
+		return out.Print(nil, "an admin can resume it: %s", poolCommand("unset", pools[0].Name))
 	}
-	advice := "to resume one: lkactor pool unset LOCK"
+	advice := "an admin can resume one: lkactor pool unset LOCK"
 	if n := len(pools) - len(shown); n > 0 {
 		advice = fmt.Sprintf("(%s not shown; see 'lkactor pool list')\n%s", english.Plural(n, "more pool", ""), advice)
 	}
@@ -99,6 +99,6 @@ func (t *waitTree) addResumeCommands() {
 			t.addOmission(0, english.Plural(len(others)-i, "more paused pool", ""))
 			break
 		}
-		t.print(0, "to resume %s: %s", escape.Terminal(lock), unsetCommand(lock))
+		t.print(0, "an admin can resume %s: %s", escape.Terminal(lock), poolCommand("unset", lock))
 	}
 }

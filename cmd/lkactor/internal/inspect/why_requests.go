@@ -26,7 +26,7 @@ var requestedStates = []struct {
 }
 
 // addRequests adds what the waiting sessions have asked for, and how to stop them unless they wait
-// for the end of a pause. Without --all, it does that only for the first.
+// for an admin to resize a pool. Without --all, it does that only for the first.
 func (t *waitTree) addRequests(ctx context.Context) error {
 	for i, id := range t.waiting {
 		s, err := t.client.GetSession(ctx, id) // a list of sessions lacks their requests
@@ -44,13 +44,13 @@ func (t *waitTree) addRequests(ctx context.Context) error {
 				t.blocker = pauseOf(pool)
 			}
 		}
-		if s.RequestedCount > 1 || !t.blocker.isPause() {
+		if s.RequestedCount > 1 || !t.blocker.needsResize() {
 			t.print(0, "")
 		}
 		if s.RequestedCount > 1 {
 			t.addRequestedLocks(s)
 		}
-		if !t.blocker.isPause() {
+		if !t.blocker.needsResize() {
 			t.print(0, "to stop the waiting job %s: lkactor revoke --session %s",
 				cli.SessionLabel(s.Info), shellWord(id, "SESSION"))
 		}
