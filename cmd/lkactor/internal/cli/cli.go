@@ -41,3 +41,11 @@ func Version() (module, commit string) {
 	}
 	return cmp.Or(info.Main.Version, "(devel)"), commit
 }
+
+// PrefixArgument returns a command's optional PREFIX, or "" if it has none.
+func PrefixArgument(args []string) string {
+	if len(args) == 0 {
+		return ""
+	}
+	return args[0]
+}

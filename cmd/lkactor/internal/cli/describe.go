@@ -106,6 +106,11 @@ func formatHolder(h *pb.Holder, label string) string {
 	return fmt.Sprintf("%s, expires in %v", text, Rounded(h.Lease.Remaining))
 }
 
+// FormatHolding describes a session, as in "etl@host, which holds exports (session=ID)".
+func FormatHolding(s *pb.SessionInfo, lock string) string {
+	return fmt.Sprintf("%s, which holds %s (%s)", SessionLabel(s), escape.Terminal(lock), SessionDetails(s))
+}
+
 // FormatMinHold describes a minimum hold in the style of FormatHolder.
 func FormatMinHold(h *pb.MinHold) string {
 	return fmt.Sprintf("under a minimum hold by %s, token %d, ends in %v",

@@ -37,7 +37,7 @@ is listed even if no job uses it. See 'lkactor pool'.`,
 	host := cmd.Flags().String("host", "", "list only the locks held or awaited on `HOST`")
 	out := cli.NewReporter(cmd)
 	return cli.ClientCommand(cmd, func(ctx context.Context, c *client.Client, args []string) error {
-		locks, err := listLocks(ctx, c, prefixArgument(args), *contended)
+		locks, err := cli.ListLocks(ctx, c, cli.PrefixArgument(args), *contended)
 		if err != nil {
 			return err
 		}
@@ -57,34 +57,6 @@ is listed even if no job uses it. See 'lkactor pool'.`,
 	})
 }
 
-// prefixArgument returns a command's optional PREFIX, or "" if it has none.
-func prefixArgument(args []string) string {
-	if len(args) == 0 {
-		return ""
-	}
-	return args[0]
-}
-
-// listLocks returns the locks that start with prefix and are in use or have a size, each with as
-// many holders and waiters as the service reports for a single lock.
-func listLocks(ctx context.Context, c *client.Client, prefix string, onlyContended bool) ([]*pb.Lock, error) {
-	list := c.Locks
-	if onlyContended {
-		list = c.ContendedLocks
-	}
-	var locks []*pb.Lock
-	for lock, err := range list(ctx, prefix) {
-		if err == nil && unlisted(lock) > 0 {
-			lock, err = c.GetLock(ctx, lock.Name)
-		}
-		if err != nil {
-			return nil, err
-		}
-		locks = append(locks, lock)
-	}
-	return locks, nil
-}
-
 // usedOnHost reports whether a holder, a waiter or the minimum hold of lock is from the given host.
 func usedOnHost(lock *pb.Lock, host string) bool {
 	for _, b := range blockersOf(lock) {
@@ -98,11 +70,6 @@ func usedOnHost(lock *pb.Lock, host string) bool {
 }
 
 func hostOf(s *pb.SessionInfo) string { return s.GetMetadata()[pb.MetadataHost] }
-
-// unlisted returns the number of holders and waiters that the service left out of lock.
-func unlisted(lock *pb.Lock) int {
-	return int(lock.HolderCount+lock.WaiterCount) - len(lock.Holders) - len(lock.Waiters)
-}
 
 // A claim is a holder or a waiter.
 type claim interface {
@@ -129,7 +96,7 @@ func lockRows(lock *pb.Lock) (rows [][]string) {
 	}
 	if lock.Size != nil {
 		state := "resized"
-		if isPause(lock.Size) {
+		if cli.IsPause(lock.Size) {
 			state = "paused"
 		}
 		rows = append(rows, []string{
@@ -158,8 +125,20 @@ func lockRows(lock *pb.Lock) (rows [][]string) {
 		}
 		add("waiting", mode, w, "", cli.Rounded(w.WaitedFor), "")
 	}
-	if n := unlisted(lock); n > 0 {
+	if n := cli.Unlisted(lock); n > 0 {
 		add(fmt.Sprintf("(%d more)", n), "", new(pb.Waiter), "", "", "")
 	}
 	return rows
+}
+
+// describeResize says who stored the size of lock, and which limit it replaces.
+func describeResize(lock *pb.Lock) string {
+	text := "by an admin"
+	if lock.ResizedBy != "" {
+		text = "by " + escape.Terminal(lock.ResizedBy)
+	}
+	if lock.Limit > 0 {
+		text += fmt.Sprintf("; its jobs ask for the limit %d", lock.Limit)
+	}
+	return text
 }

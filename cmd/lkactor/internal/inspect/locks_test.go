@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -20,7 +21,7 @@ func TestServiceFiltersContendedLocks(t *testing.T) {
 	service := new(listRecorder)
 	c := client.New(service)
 	defer c.Close()
-	_, err := listLocks(t.Context(), c, "", true)
+	_, err := cli.ListLocks(t.Context(), c, "", true)
 	if err != nil || !service.last.GetContended() {
 		t.Errorf("got request %v and error %v, want a request for contended locks", service.last, err)
 	}

@@ -15,7 +15,6 @@ import (
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
-	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 var errSize = errors.New("the size must be 0 (pause) or a positive whole number")
@@ -51,9 +50,9 @@ func redirectPauseAndResume(_ *cobra.Command, args []string) error {
 	}
 	switch args[0] {
 	case "pause":
-		return fmt.Errorf("to pause a pool, run: %s 0", poolCommand("set", lock))
+		return fmt.Errorf("to pause a pool, run: %s 0", cli.PoolCommand("set", lock))
 	case "resume":
-		return fmt.Errorf("to resume a pool, run: %s", poolCommand("unset", lock))
+		return fmt.Errorf("to resume a pool, run: %s", cli.PoolCommand("unset", lock))
 	}
 	return nil
 }
@@ -172,17 +171,17 @@ func printResize(out *cli.Reporter, lock string, size *uint32, r *client.ResizeR
 	case size != nil && r.Limit == 0:
 		// The holders, if there are any, have not asked for slots, so the size says nothing about them.
 		lines = append(lines, onlySemaphores+" None is known so far.")
-	case isPause(size) && r.HolderCount > 0:
+	case cli.IsPause(size) && r.HolderCount > 0:
 		lines = append(lines, "The running jobs go on, and no other starts.")
 	case slots > 0 && r.HolderCount > slots:
-		lines = append(lines, "The running jobs go on, and "+nextStart(r.HolderCount, slots)+".")
+		lines = append(lines, "The running jobs go on, and "+cli.NextStart(r.HolderCount, slots)+".")
 	}
 	if r.VictimCount > 0 {
 		lines = append(lines, fmt.Sprintf("The change caused a deadlock, and aborted %s; see 'lkactor explain --problems'.",
 			english.Plural(int(r.VictimCount), "waiting job", "")))
 	}
-	if isPause(size) {
-		lines = append(lines, "To resume it: "+poolCommand("unset", lock))
+	if cli.IsPause(size) {
+		lines = append(lines, "To resume it: "+cli.PoolCommand("unset", lock))
 	}
 	fields := cli.Fields{
 		"lock":         lock,
@@ -202,7 +201,7 @@ func describeChange(lock string, size *uint32, r *client.ResizeResult) string {
 	before := sizeInForce(r.PreviousSize, r.Limit)
 	after := sizeInForce(size, r.Limit)
 	switch {
-	case before == after && isPause(size):
+	case before == after && cli.IsPause(size):
 		return name + " is already paused"
 	case before == after:
 		return fmt.Sprintf("The size of %s is already %s", name, after)
@@ -218,7 +217,7 @@ func describeChange(lock string, size *uint32, r *client.ResizeResult) string {
 // no size is stored and the limit is 0, which means that it is not known.
 func sizeInForce(size *uint32, limit uint32) string {
 	switch {
-	case isPause(size):
+	case cli.IsPause(size):
 		return "0 (paused)"
 	case size != nil:
 		return fmt.Sprint(*size)
@@ -226,21 +225,6 @@ func sizeInForce(size *uint32, limit uint32) string {
 		return ""
 	}
 	return fmt.Sprintf("%d (the jobs' limit)", limit)
-}
-
-// nextStart returns a clause that says how many holders of a full pool must end before it has a
-// free slot. The pool must not be paused.
-func nextStart(holders, slots uint32) string {
-	switch mustEnd := holders - slots + 1; {
-	case holders == 1:
-		return "the next starts when it has ended"
-	case mustEnd == holders:
-		return "the next starts when all have ended"
-	case mustEnd == 1:
-		return "the next starts when one of them has ended"
-	default:
-		return fmt.Sprintf("the next starts when %d of them have ended", mustEnd)
-	}
 }
 
 func newPoolList() *cobra.Command {
@@ -256,81 +240,16 @@ other pools, see 'lkactor locks'.`,
 	}
 	out := cli.NewReporter(cmd)
 	return cli.ClientCommand(cmd, func(ctx context.Context, c *client.Client, args []string) error {
-		prefix := prefixArgument(args)
-		pools, err := listPools(ctx, c, prefix)
+		prefix := cli.PrefixArgument(args)
+		pools, err := cli.ListPools(ctx, c, prefix)
 		if err != nil {
 			return err
 		}
-		table := poolTable
+		table := cli.PoolTable
 		table.Empty = "No pool that you may see is resized or paused."
 		if prefix != "" {
 			table.Empty = fmt.Sprintf("No pool with the prefix %q that you may see is resized or paused.", prefix)
 		}
 		return table.Print(out, pools)
 	})
-}
-
-var poolTable = cli.Table[*pb.Lock]{
-	Header: []string{"LOCK", "SIZE", "LIMIT", "HOLDING", "WAITING", "SET BY", "CHANGED"},
-	Rows: func(lock *pb.Lock) [][]string {
-		limit := ""
-		if lock.Limit > 0 {
-			limit = fmt.Sprint(lock.Limit)
-		}
-		return [][]string{{
-			escape.Terminal(lock.Name),
-			sizeCell(lock.Size),
-			limit,
-			fmt.Sprint(lock.HolderCount),
-			fmt.Sprint(lock.WaiterCount),
-			cli.Cell(lock.ResizedBy),
-			cli.Rounded(lock.ResizedAgo) + " ago",
-		}}
-	},
-}
-
-// listPools returns the locks that start with prefix and have a stored size.
-func listPools(ctx context.Context, c *client.Client, prefix string) ([]*pb.Lock, error) {
-	var pools []*pb.Lock
-	for lock, err := range c.ResizedPools(ctx, prefix) {
-		if err != nil {
-			return nil, err
-		}
-		pools = append(pools, lock)
-	}
-	return pools, nil
-}
-
-// isPause reports whether size, which is nil unless one is stored, pauses its pool.
-func isPause(size *uint32) bool { return size != nil && *size == 0 }
-
-// sizeCell returns a stored size as a table cell, which is empty if there is none.
-func sizeCell(size *uint32) string {
-	switch {
-	case size == nil:
-		return ""
-	case isPause(size):
-		return "paused"
-	}
-	return fmt.Sprint(*size)
-}
-
-// describeResize says who stored the size of lock, and which limit it replaces.
-func describeResize(lock *pb.Lock) string {
-	text := "by an admin"
-	if lock.ResizedBy != "" {
-		text = "by " + escape.Terminal(lock.ResizedBy)
-	}
-	if lock.Limit > 0 {
-		text += fmt.Sprintf("; its jobs ask for the limit %d", lock.Limit)
-	}
-	return text
-}
-
-// poolCommand returns the shell command that applies a subcommand of "lkactor pool" to lock.
-func poolCommand(subcommand, lock string) string {
-	if strings.HasPrefix(lock, "-") {
-		subcommand += " --"
-	}
-	return "lkactor pool " + subcommand + " " + shellWord(lock, "LOCK")
 }

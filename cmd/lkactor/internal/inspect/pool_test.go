@@ -6,10 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/spf13/cobra"
-
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli/clitest"
 	"github.com/leasekeeper/lkactor/sequencer/machine/machinetest"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -19,30 +18,6 @@ func check(t *testing.T, err error) {
 	if err != nil {
 		t.Fatal(err)
 	}
-}
-
-func newFleet(t *testing.T) (*machinetest.Fleet, *client.Client) {
-	f := machinetest.NewFleet(t)
-	c := client.New(fleetService{f})
-	t.Cleanup(func() { c.Close() })
-	return f, c
-}
-
-func resize(t *testing.T, c *client.Client, lock string, size int) {
-	t.Helper()
-	_, err := c.SetPoolSize(t.Context(), lock, size, true)
-	check(t, err)
-}
-
-// printed returns what fn prints.
-func printed(t *testing.T, fn func(*cli.Reporter) error) string {
-	t.Helper()
-	var text strings.Builder
-	cmd := new(cobra.Command)
-	cmd.SetOut(&text)
-	cmd.SetErr(&text)
-	check(t, fn(cli.NewReporter(cmd)))
-	return text.String()
 }
 
 // why returns the root blocker as JSON, its remedy and the rest of the output of "lkactor why
@@ -60,9 +35,9 @@ func why(t *testing.T, c *client.Client, name string) string {
 }
 
 func TestWhyNamesAPause(t *testing.T) {
-	f, c := newFleet(t)
+	f, c := clitest.NewFleet(t)
 	f.AcquireSlot("running", "pool", 8)
-	resize(t, c, "pool", 0)
+	clitest.Resize(t, c, "pool", 0)
 	f.Acquire("keeper", "table")
 	f.AcquireSlot("keeper", "pool", 8)
 	f.Acquire("exclusive", "pool")
@@ -84,7 +59,7 @@ func TestWhyNamesAPause(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := why(t, c, name)
-			wantTexts(t, got, want, `"pause":true,"session":null,"size":0`,
+			clitest.WantTexts(t, got, want, `"pause":true,"session":null,"size":0`,
 				"blocked by the pause of pool\nan admin can resume it: lkactor pool unset pool\n")
 			if strings.Contains(got, "revoke") || strings.Count(got, "pool unset") != 1 {
 				t.Errorf("want the pause's remedy once, and no other:\n%s", got)
@@ -92,78 +67,78 @@ func TestWhyNamesAPause(t *testing.T) {
 		})
 	}
 
-	overview := printed(t, func(out *cli.Reporter) error { return printOverview(t.Context(), c, out) })
-	wantTexts(t, strings.Join(strings.Fields(overview), " "), "3 - - pool paused - 0s - -", "lkactor pool unset pool")
+	overview := clitest.Printed(t, func(out *cli.Reporter) error { return printOverview(t.Context(), c, out) })
+	clitest.WantTexts(t, strings.Join(strings.Fields(overview), " "), "3 - - pool paused - 0s - -", "lkactor pool unset pool")
 }
 
 func TestWhyNamesTheHolderIfThePauseDoesNotApply(t *testing.T) {
-	f, c := newFleet(t)
+	f, c := clitest.NewFleet(t)
 	f.AcquireSlot("running", "pool", 8)
-	resize(t, c, "pool", 0)
+	clitest.Resize(t, c, "pool", 0)
 	f.Acquire("exclusive", "pool")
 	f.AcquireSlot("later", "pool", 8)
-	wantTexts(t, why(t, c, "exclusive"), "blocked by running", "an admin can resume pool: lkactor pool unset pool")
-	wantTexts(t, why(t, c, "later"), "blocked by the pause")
+	clitest.WantTexts(t, why(t, c, "exclusive"), "blocked by running", "an admin can resume pool: lkactor pool unset pool")
+	clitest.WantTexts(t, why(t, c, "later"), "blocked by the pause")
 }
 
 func TestWhyNamesASize(t *testing.T) {
-	f, c := newFleet(t)
-	resize(t, c, "pool", 1)
+	f, c := clitest.NewFleet(t)
+	clitest.Resize(t, c, "pool", 1)
 	f.AcquireSlot("running", "pool", 8)
 	f.AcquireSlot("job", "pool", 8)
 	for _, name := range []string{"pool", "job"} {
-		wantTexts(t, why(t, c, name), "blocked by the size 1 of pool: 1 job is running", `"pause":false`, `"size":1`,
+		clitest.WantTexts(t, why(t, c, name), "blocked by the size 1 of pool: 1 job is running", `"pause":false`, `"size":1`,
 			"pool was resized to 1 slot 0s ago by an admin; its jobs ask for the limit 8")
 	}
-	overview := printed(t, func(out *cli.Reporter) error { return printOverview(t.Context(), c, out) })
-	wantTexts(t, strings.Join(strings.Fields(overview), " "), "LOCK SIZE", "running - pool 1 ")
+	overview := clitest.Printed(t, func(out *cli.Reporter) error { return printOverview(t.Context(), c, out) })
+	clitest.WantTexts(t, strings.Join(strings.Fields(overview), " "), "LOCK SIZE", "running - pool 1 ")
 }
 
 func TestWhyOffersToUndoALowerSize(t *testing.T) {
-	f, c := newFleet(t)
+	f, c := clitest.NewFleet(t)
 	for i := range 4 {
 		f.AcquireSlot(fmt.Sprint("running", i), "pool", 4)
 	}
 	f.AcquireSlot("job", "pool", 4)
 	f.Acquire("exclusive", "pool")
 	for size, count := range map[int]string{1: "all", 2: "3 of them"} {
-		resize(t, c, "pool", size)
+		clitest.Resize(t, c, "pool", size)
 		for _, name := range []string{"job", "pool"} {
 			got := why(t, c, name)
-			wantTexts(t, got, fmt.Sprintf("blocked by the size %d of pool: 4 jobs are running", size),
+			clitest.WantTexts(t, got, fmt.Sprintf("blocked by the size %d of pool: 4 jobs are running", size),
 				"when "+count+" have ended\nan admin can raise it: lkactor pool set pool SIZE\n", "lkactor pool unset pool")
 			if strings.Contains(got, "revoke") {
 				t.Errorf("want no revocation:\n%s", got)
 			}
 		}
-		wantTexts(t, why(t, c, "exclusive"), "blocked by running0")
+		clitest.WantTexts(t, why(t, c, "exclusive"), "blocked by running0")
 	}
-	resize(t, c, "pool", 4)
-	wantTexts(t, why(t, c, "job"), "blocked by running0")
+	clitest.Resize(t, c, "pool", 4)
+	clitest.WantTexts(t, why(t, c, "job"), "blocked by running0")
 }
 
 func TestWhyNamesTheExclusiveHolderOfALoweredPool(t *testing.T) {
-	f, c := newFleet(t)
-	resize(t, c, "pool", 1)
+	f, c := clitest.NewFleet(t)
+	clitest.Resize(t, c, "pool", 1)
 	f.Acquire("exclusive", "pool")
 	f.AcquireSlot("job", "pool", 4)
-	wantTexts(t, why(t, c, "job"), "blocked by exclusive")
+	clitest.WantTexts(t, why(t, c, "job"), "blocked by exclusive")
 }
 
 func TestWhyNamesIdlePauses(t *testing.T) {
-	_, c := newFleet(t)
+	_, c := clitest.NewFleet(t)
 	for i := range maxPausedPools + 2 {
-		resize(t, c, fmt.Sprint("pool", i), 0)
+		clitest.Resize(t, c, fmt.Sprint("pool", i), 0)
 	}
-	wantTexts(t, why(t, c, "pool1"), "pool1 was paused", "an admin can resume pool1: lkactor pool unset pool1")
-	overview := printed(t, func(out *cli.Reporter) error { return printOverview(t.Context(), c, out) })
-	wantTexts(t, overview, "2 more pools not shown", "lkactor pool unset LOCK")
+	clitest.WantTexts(t, why(t, c, "pool1"), "pool1 was paused", "an admin can resume pool1: lkactor pool unset pool1")
+	overview := clitest.Printed(t, func(out *cli.Reporter) error { return printOverview(t.Context(), c, out) })
+	clitest.WantTexts(t, overview, "2 more pools not shown", "lkactor pool unset LOCK")
 }
 
 // Removing a size can lower a pool, and so cause a deadlock.
 func TestUnsetReportsVictims(t *testing.T) {
-	f, c := newFleet(t)
-	resize(t, c, "pool", 2)
+	f, c := clitest.NewFleet(t)
+	clitest.Resize(t, c, "pool", 2)
 	f.AcquireSlot("running", "pool", 1)
 	f.AcquireSlot("stuck", "pool", 1)
 	f.Acquire("keeper", "table")
@@ -172,34 +147,34 @@ func TestUnsetReportsVictims(t *testing.T) {
 
 	unset := &pb.Request{Op: &pb.Request_Resize{Resize: &pb.ResizeRequest{Lock: "pool"}}}
 	resp, events := machinetest.Apply(f.Machine, &pb.Command{Kind: &pb.Command_Request{Request: unset}})
-	text := printed(t, func(out *cli.Reporter) error { return printResize(out, "pool", nil, resp.GetResize()) })
-	wantTexts(t, text, "was 2, and is now 1 (the jobs' limit)", "aborted 1 waiting job;")
+	text := clitest.Printed(t, func(out *cli.Reporter) error { return printResize(out, "pool", nil, resp.GetResize()) })
+	clitest.WantTexts(t, text, "was 2, and is now 1 (the jobs' limit)", "aborted 1 waiting job;")
 
 	var watched strings.Builder
 	for _, e := range events {
 		watched.WriteString(formatEvent(e))
 	}
-	wantTexts(t, watched.String(), "size-removed", "(caused by the resize of pool)")
+	clitest.WantTexts(t, watched.String(), "size-removed", "(caused by the resize of pool)")
 }
 
 func TestWatchNamesTheSize(t *testing.T) {
 	for size, want := range map[uint32]string{0: "lock=pool size=paused user=ops", 2: "lock=pool size=2 user=ops"} {
 		e := &pb.Event{Type: pb.EventType_EVENT_TYPE_SIZE_SET, Lock: "pool", Size: &size, User: "ops"}
-		wantTexts(t, formatEvent(e), "size-set", want)
+		clitest.WantTexts(t, formatEvent(e), "size-set", want)
 	}
 }
 
 func TestResizeErrors(t *testing.T) {
 	unknown := cli.ServiceError(resizeError(client.ErrOutcomeUnknown))
-	wantTexts(t, unknown.Error(), "may still change, even after a later", "now and again later")
+	clitest.WantTexts(t, unknown.Error(), "may still change, even after a later", "now and again later")
 
-	_, c := newFleet(t)
+	_, c := clitest.NewFleet(t)
 	for i := range 10_000 {
-		resize(t, c, fmt.Sprint("pool", i), 1)
+		clitest.Resize(t, c, fmt.Sprint("pool", i), 1)
 	}
 	_, err := c.SetPoolSize(t.Context(), "another", 1, true)
 	full := cli.ServiceError(resizeError(err))
-	wantTexts(t, full.Error(), "10000 locks have a stored size", "unset one")
+	clitest.WantTexts(t, full.Error(), "10000 locks have a stored size", "unset one")
 
 	for _, err := range []error{unknown, full} {
 		if code := cli.ExitCode(err); code != cli.ExitUnavailable {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -29,14 +28,31 @@ type revokeFlags struct {
 	force   bool
 }
 
-func (f revokeFlags) selects(b *blocker) bool {
-	matchesToken := f.token == 0 || f.token == b.token()
-	return matchesToken && (f.session == "" || matchesSession(b.session(), f.session))
+// A target is a lease or a minimum hold that can be revoked.
+type target struct {
+	lock    string
+	token   int64
+	session *pb.SessionInfo
+	minHold *pb.MinHold // nil for a lease
 }
 
-// identifies reports whether the flags, which select b, could not also select its successor.
-func (f revokeFlags) identifies(b *blocker) bool {
-	return f.token != 0 || f.session == b.session().GetId()
+func (t target) String() string {
+	if t.minHold != nil {
+		return "the minimum hold on " + escape.Terminal(t.lock)
+	}
+	return cli.FormatHolding(t.session, t.lock)
+}
+
+func (t target) forceCommand() string { return cli.RevokeCommand(t.lock, t.token, true) }
+
+func (f revokeFlags) selects(t target) bool {
+	matchesToken := f.token == 0 || f.token == t.token
+	return matchesToken && (f.session == "" || cli.MatchesSession(t.session, f.session))
+}
+
+// identifies reports whether the flags, which select t, could not also select its successor.
+func (f revokeFlags) identifies(t target) bool {
+	return f.token != 0 || f.session == t.session.GetId()
 }
 
 // NewRevoke returns the command "lkactor revoke".
@@ -89,21 +105,21 @@ func revokeLock(ctx context.Context, c *client.Client, out *cli.Reporter, name s
 	if err != nil {
 		return err
 	}
-	var targets []*blocker
-	if lock.MinHold != nil {
-		targets = append(targets, &blocker{lock: name, minHold: lock.MinHold})
+	var targets []target
+	if h := lock.MinHold; h != nil {
+		targets = append(targets, target{lock: name, token: h.Token, session: h.Session, minHold: h})
 	}
 	for _, h := range lock.Holders {
-		targets = append(targets, &blocker{lock: name, holder: h})
+		targets = append(targets, target{lock: name, token: h.Lease.Token, session: h.Session})
 	}
-	targets = slices.DeleteFunc(targets, func(b *blocker) bool { return !flags.selects(b) })
+	targets = slices.DeleteFunc(targets, func(t target) bool { return !flags.selects(t) })
 
 	identified := len(targets) > 0 && flags.identifies(targets[0])
 	if flags.force && len(targets) > 0 && !identified {
 		return inexactForceError(targets)
 	}
-	for _, b := range targets {
-		if err := revokeLease(ctx, c, out, b, flags.force); err != nil {
+	for _, t := range targets {
+		if err := revokeLease(ctx, c, out, t, flags.force); err != nil {
 			return err
 		}
 	}
@@ -123,28 +139,28 @@ func revokeLock(ctx context.Context, c *client.Client, out *cli.Reporter, name s
 }
 
 // inexactForceError lists the command for each target, in place of one that could hit a successor.
-func inexactForceError(targets []*blocker) error {
+func inexactForceError(targets []target) error {
 	var commands strings.Builder
-	for _, b := range targets {
-		fmt.Fprintf(&commands, "\nFor %s, run:\n  %s", b, b.revokeCommand(true))
+	for _, t := range targets {
+		fmt.Fprintf(&commands, "\nFor %s, run:\n  %s", t, t.forceCommand())
 	}
 	return cli.Exitf(cli.ExitUsage, "%s%s", inexactForce, &commands)
 }
 
 // revokeLease revokes one lease or minimum hold, and prints the result.
-func revokeLease(ctx context.Context, c *client.Client, out *cli.Reporter, b *blocker, force bool) error {
-	if b.minHold != nil && !force {
-		return fmt.Errorf("%q is %s; to clear it, run:\n  %s", b.lock, cli.FormatMinHold(b.minHold), b.revokeCommand(true))
+func revokeLease(ctx context.Context, c *client.Client, out *cli.Reporter, t target, force bool) error {
+	if t.minHold != nil && !force {
+		return fmt.Errorf("%q is %s; to clear it, run:\n  %s", t.lock, cli.FormatMinHold(t.minHold), t.forceCommand())
 	}
-	revoked, err := c.Revoke(ctx, b.lock, lease.Token(b.token()), force)
+	revoked, err := c.Revoke(ctx, t.lock, lease.Token(t.token), force)
 	if err != nil {
 		return err
 	}
 
-	name := escape.Terminal(b.lock)
-	text := fmt.Sprintf("Revoked %s from %s. ", name, cli.HolderLabel(b.session()))
+	name := escape.Terminal(t.lock)
+	text := fmt.Sprintf("Revoked %s from %s. ", name, cli.HolderLabel(t.session))
 	switch {
-	case b.minHold != nil:
+	case t.minHold != nil:
 		text = fmt.Sprintf("Cleared the minimum hold on %s.", name)
 	case force:
 		text += forceWarning
@@ -152,47 +168,17 @@ func revokeLease(ctx context.Context, c *client.Client, out *cli.Reporter, b *bl
 		text += "The lease has ended. If its job was still waiting for other locks, that request is canceled."
 	default:
 		text += fmt.Sprintf("The lease ends within %v.", cli.Rounded(revoked.GetRemaining()))
-		if b.session().Metadata[cli.LockCountKey] != "" {
+		if t.session.Metadata[cli.LockCountKey] != "" {
 			text += " Nothing stops the work of 'lkactor acquire'."
 		}
-		text += "\nIf its work has stopped, pass the lock on at once: " + b.revokeCommand(true)
+		text += "\nIf its work has stopped, pass the lock on at once: " + t.forceCommand()
 	}
-	_ = out.Print(revocation(b.session(), b.lock, b.token(), revoked), "%s", text) // Run reports a failed write
+	_ = out.Print(revocation(t.session, t.lock, t.token, revoked), "%s", text) // Run reports a failed write
 	return nil
 }
 
-// plainWord matches the names that need no quotes in a shell.
-var plainWord = regexp.MustCompile(`^[\w./:@+-]+$`)
-
-// revokeCommand returns the shell command that revokes exactly b. A name that cannot be shown on a
-// terminal is left for the user to fill in.
-func (b *blocker) revokeCommand(force bool) string {
-	words := []string{"lkactor", "revoke"}
-	if force {
-		words = append(words, "--force")
-	}
-	words = append(words, "--token", fmt.Sprint(b.token()))
-	if strings.HasPrefix(b.lock, "-") {
-		words = append(words, "--")
-	}
-	words = append(words, shellWord(b.lock, "LOCK"))
-	return strings.Join(words, " ")
-}
-
-// shellWord quotes a name for a shell. A name that is unsafe to print becomes a variable, which the
-// user must set.
-func shellWord(name, variable string) string {
-	switch {
-	case plainWord.MatchString(name):
-		return name
-	case strings.ContainsFunc(name, escape.Hidden):
-		return `"${` + variable + `:?}"`
-	}
-	return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
-}
-
 func revokeSession(ctx context.Context, c *client.Client, out *cli.Reporter, idOrName string, force bool) error {
-	sessions, err := findSessions(ctx, c, idOrName, true)
+	sessions, err := cli.FindSessions(ctx, c, idOrName, true)
 	switch {
 	case err != nil:
 		return err

@@ -2,9 +2,7 @@ package inspect
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -37,7 +35,7 @@ SIZE appears if that lock is a pool which an admin has resized or paused.`,
 			return cli.Exitf(cli.ExitUsage, "--state must be waiting, holding or idle")
 		}
 		var sessions []*pb.Session
-		for s, err := range c.Sessions(ctx, prefixArgument(args)) {
+		for s, err := range c.Sessions(ctx, cli.PrefixArgument(args)) {
 			if err != nil {
 				return err
 			}
@@ -49,7 +47,7 @@ SIZE appears if that lock is a pool which an admin has resized or paused.`,
 		}
 		sizes := make(map[string]*uint32)
 		if !out.JSON && slices.ContainsFunc(sessions, func(s *pb.Session) bool { return s.WaitingFor != "" }) {
-			pools, err := listPools(ctx, c, "")
+			pools, err := cli.ListPools(ctx, c, "")
 			if err != nil {
 				return err
 			}
@@ -66,7 +64,7 @@ SIZE appears if that lock is a pool which an admin has resized or paused.`,
 					cli.Cell(s.Info.User),
 					fmt.Sprint(s.LeaseCount),
 					waitingForCell(s),
-					sizeCell(sizes[s.WaitingFor]),
+					cli.SizeCell(sizes[s.WaitingFor]),
 					cli.Rounded(s.Remaining),
 					cli.Cell(s.Info.Id),
 					cli.MetadataPairs(s.Info),
@@ -94,78 +92,4 @@ func sessionState(s *pb.Session) string {
 		return "holding"
 	}
 	return "idle"
-}
-
-// findSessions returns the session with the given ID, or else all sessions with that name. If it
-// finds none and searchLocks is set, it continues with findSessionsByLock.
-func findSessions(ctx context.Context, c *client.Client, idOrName string, searchLocks bool) ([]*pb.Session, error) {
-	session, err := c.GetSession(ctx, idOrName)
-	if err == nil {
-		return []*pb.Session{session}, nil
-	}
-	if !errors.Is(err, client.ErrSessionNotFound) && !errors.Is(err, client.ErrInvalidArgument) {
-		return nil, err
-	}
-
-	var named []*pb.Session
-	for session, err := range c.Sessions(ctx, idOrName) {
-		if err != nil {
-			return nil, err
-		}
-		if session.Info.Name != idOrName { // exact matches sort first
-			break
-		}
-		named = append(named, session)
-	}
-	if len(named) == 0 && searchLocks {
-		return findSessionsByLock(ctx, c, idOrName)
-	}
-	return named, nil
-}
-
-// findSessionsByLock searches the holders and waiters of all visible locks. This finds other users'
-// sessions, which ListSessions hides from a user whose roles cover only some prefixes.
-func findSessionsByLock(ctx context.Context, c *client.Client, name string) ([]*pb.Session, error) {
-	ids := make(map[string]bool)
-	consider := func(s *pb.SessionInfo) {
-		if matchesSession(s, name) {
-			ids[s.Id] = true
-		}
-	}
-	locks, err := listLocks(ctx, c, "", false)
-	if err != nil {
-		return nil, err
-	}
-	for _, lock := range locks {
-		for _, h := range lock.Holders {
-			consider(h.Session)
-		}
-		for _, w := range lock.Waiters {
-			consider(w.Session)
-		}
-	}
-
-	var found []*pb.Session
-	for _, id := range slices.Sorted(maps.Keys(ids)) {
-		session, err := c.GetSession(ctx, id)
-		if isGone(err) {
-			continue
-		}
-		if err != nil {
-			return nil, err
-		}
-		found = append(found, session)
-	}
-	return found, nil
-}
-
-// matchesSession reports whether name is the ID, name or label of s.
-func matchesSession(s *pb.SessionInfo, name string) bool {
-	return name == s.GetId() || name == s.GetName() || name == cli.SessionLabel(s)
-}
-
-// isGone reports whether err means that a session that was just listed has since ended or is no
-// longer visible to the user.
-func isGone(err error) bool {
-	return errors.Is(err, client.ErrSessionNotFound) || errors.Is(err, client.ErrPermissionDenied)
 }

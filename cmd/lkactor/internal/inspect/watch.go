@@ -48,7 +48,7 @@ events are printed only with --moves or --json.`,
 		}
 		cli.PrintLine(cmd.ErrOrStderr(), fmt.Sprintf("Watching for events after revision %d.", *after))
 
-		req := &pb.WatchRequest{AfterRevision: after, Prefix: prefixArgument(args), SessionId: *session}
+		req := &pb.WatchRequest{AfterRevision: after, Prefix: cli.PrefixArgument(args), SessionId: *session}
 		var detector moveDetector
 		for e, err := range c.Watch(ctx, req) {
 			rejection, _ := errors.AsType[*pb.Error](err)
@@ -104,7 +104,7 @@ func formatEvent(e *pb.Event) string {
 	add(e.Session != nil, "session", cli.HolderLabel(e.Session))
 	add(e.Mode == pb.Mode_MODE_SHARED, "mode", cli.EnumName(e.Mode))
 	add(e.Slot != nil, "slot", e.GetSlot())
-	add(e.Size != nil, "size", sizeCell(e.Size))
+	add(e.Size != nil, "size", cli.SizeCell(e.Size))
 	add(e.Token != 0, "token", e.Token)
 	add(e.SetSize != 0, "locks", e.SetSize)
 	add(e.Partial, "partial", true)

@@ -88,7 +88,7 @@ that size instead of a holder.`,
 
 // notInUseError returns the error for a name that matches nothing. Its job may have ended.
 func notInUseError(name string, isSession, isLock bool) error {
-	word := shellWord(name, "NAME")
+	word := cli.ShellWord(name, "NAME")
 	var hints string
 	if isLock || !isSession {
 		hints += "\nFor a lock that is free now, run: lkactor explain --lock " + word
@@ -217,7 +217,7 @@ func (t *waitTree) noteBlocker(b *blocker) {
 // addSessions adds the wait chain of each matching session, or its locks if it is not waiting.
 func (t *waitTree) addSessions(ctx context.Context, idOrName string) error {
 	foundNothing := t.text.Len() == 0
-	sessions, err := findSessions(ctx, t.client, idOrName, foundNothing)
+	sessions, err := cli.FindSessions(ctx, t.client, idOrName, foundNothing)
 	if err != nil {
 		return err
 	}
@@ -342,7 +342,7 @@ func describeWait(lock *pb.Lock, w *pb.Waiter) string {
 // addChain adds what a session is waiting for, and reports whether it is waiting.
 func (t *waitTree) addChain(ctx context.Context, sessionID string, depth int) (waiting bool, err error) {
 	chain, err := t.client.GetWaitChain(ctx, sessionID)
-	if err != nil && !isGone(err) {
+	if err != nil && !cli.IsGone(err) {
 		return false, err
 	}
 	if len(chain.GetLinks()) == 0 {

@@ -18,7 +18,7 @@ func (t *waitTree) addBlocked(ctx context.Context, name string) error {
 	if len(t.sessions) == 0 && t.lock.GetWaiterCount() == 0 {
 		return nil
 	}
-	contended, err := listLocks(ctx, t.client, "", true)
+	contended, err := cli.ListLocks(ctx, t.client, "", true)
 	if err != nil {
 		return err
 	}

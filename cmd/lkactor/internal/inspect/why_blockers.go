@@ -75,19 +75,19 @@ func (b *blocker) token() int64 {
 // remedy says how to end exactly this lease, minimum hold or pause, or how to undo a lower size.
 func (b *blocker) remedy() string {
 	if b.isPause() {
-		return "an admin can resume it: " + poolCommand("unset", b.lock)
+		return "an admin can resume it: " + cli.PoolCommand("unset", b.lock)
 	}
 	if b.lowered != nil {
 		return fmt.Sprintf("an admin can raise it: %s SIZE\nor return to the jobs' limit: %s",
-			poolCommand("set", b.lock), poolCommand("unset", b.lock))
+			cli.PoolCommand("set", b.lock), cli.PoolCommand("unset", b.lock))
 	}
 	if b.minHold != nil {
-		return "to clear it: " + b.revokeCommand(true)
+		return "to clear it: " + cli.RevokeCommand(b.lock, b.token(), true)
 	}
 	if b.holder.GetLease().GetRevoked() {
-		return "already revoked; if its work has stopped: " + b.revokeCommand(true)
+		return "already revoked; if its work has stopped: " + cli.RevokeCommand(b.lock, b.token(), true)
 	}
-	return "to stop it: " + b.revokeCommand(false)
+	return "to stop it: " + cli.RevokeCommand(b.lock, b.token(), false)
 }
 
 func (b *blocker) String() string {
@@ -96,13 +96,12 @@ func (b *blocker) String() string {
 	}
 	if pool := b.lowered; pool != nil {
 		return fmt.Sprintf("the size %d of %s: %s running, and %s", *pool.Size, escape.Terminal(b.lock),
-			english.Plural(int(pool.HolderCount), "job is", "jobs are"), nextStart(pool.HolderCount, *pool.Size))
+			english.Plural(int(pool.HolderCount), "job is", "jobs are"), cli.NextStart(pool.HolderCount, *pool.Size))
 	}
 	if b.minHold != nil {
 		return "the minimum hold on " + escape.Terminal(b.lock)
 	}
-	s := b.session()
-	return fmt.Sprintf("%s, which holds %s (%s)", cli.SessionLabel(s), escape.Terminal(b.lock), cli.SessionDetails(s))
+	return cli.FormatHolding(b.session(), b.lock)
 }
 
 func (b *blocker) MarshalJSON() ([]byte, error) {
@@ -151,7 +150,7 @@ func printRootBlockers(ctx context.Context, c *client.Client, out *cli.Reporter)
 			blocked := fmt.Sprint(b.root.Blocked)
 			longestWait := cli.Rounded(b.root.LongestWaitBehind)
 			if b.isPause() {
-				return [][]string{{blocked, "", "", cli.Cell(b.lock), sizeCell(b.size), "", longestWait, "", ""}}
+				return [][]string{{blocked, "", "", cli.Cell(b.lock), cli.SizeCell(b.size), "", longestWait, "", ""}}
 			}
 			s := b.session()
 			held := "min-hold"
@@ -167,7 +166,7 @@ func printRootBlockers(ctx context.Context, c *client.Client, out *cli.Reporter)
 				name,
 				cli.HostCell(s),
 				cli.Cell(b.lock),
-				sizeCell(b.size),
+				cli.SizeCell(b.size),
 				held,
 				longestWait,
 				cli.Cell(s.Id),

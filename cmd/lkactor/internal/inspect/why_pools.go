@@ -19,27 +19,27 @@ const maxPausedPools = 10
 // printPausedPools prints a table of the paused pools, if there are any. It includes those without
 // waiters, because they refuse the jobs that never wait.
 func printPausedPools(ctx context.Context, c *client.Client, out *cli.Reporter) error {
-	pools, err := listPools(ctx, c, "")
+	pools, err := cli.ListPools(ctx, c, "")
 	if err != nil {
 		return err
 	}
-	pools = slices.DeleteFunc(pools, func(lock *pb.Lock) bool { return !isPause(lock.Size) })
+	pools = slices.DeleteFunc(pools, func(lock *pb.Lock) bool { return !cli.IsPause(lock.Size) })
 	if len(pools) == 0 {
 		return nil
 	}
 	shown := pools[:min(len(pools), maxPausedPools)]
 	if out.JSON {
-		return poolTable.Print(out, shown)
+		return cli.PoolTable.Print(out, shown)
 	}
 
 	if err := out.Print(nil, "\nPaused pools:"); err != nil {
 		return err
 	}
-	if err := poolTable.Print(out, shown); err != nil {
+	if err := cli.PoolTable.Print(out, shown); err != nil {
 		return err
 	}
 	if len(pools) == 1 {
-		return out.Print(nil, "an admin can resume it: %s", poolCommand("unset", pools[0].Name))
+		return out.Print(nil, "an admin can resume it: %s", cli.PoolCommand("unset", pools[0].Name))
 	}
 	advice := "an admin can resume one: lkactor pool unset LOCK"
 	if n := len(pools) - len(shown); n > 0 {
@@ -54,7 +54,7 @@ func (t *waitTree) addSize(lock *pb.Lock, depth int) {
 		return
 	}
 	change := "resized to " + english.Plural(int(*lock.Size), "slot", "")
-	if isPause(lock.Size) {
+	if cli.IsPause(lock.Size) {
 		change = "paused"
 		t.notePaused(lock.Name)
 	}
@@ -74,7 +74,7 @@ func (t *waitTree) notePaused(lock string) {
 // (N16). Call it before following the holders, because the first root blocker counts.
 func (t *waitTree) notePauseAsBlocker(lock *pb.Lock, w *pb.Waiter) {
 	wantsSlotFirst := func(other *pb.Waiter) bool { return other.Limit > 0 && other.Position < w.Position }
-	if isPause(lock.Size) && (w.Limit > 0 || slices.ContainsFunc(lock.Waiters, wantsSlotFirst)) {
+	if cli.IsPause(lock.Size) && (w.Limit > 0 || slices.ContainsFunc(lock.Waiters, wantsSlotFirst)) {
 		t.noteBlocker(pauseOf(lock.Name))
 	}
 }
@@ -82,7 +82,7 @@ func (t *waitTree) notePauseAsBlocker(lock *pb.Lock, w *pb.Waiter) {
 // pausedRequests returns the paused pools of which s still needs a slot.
 func pausedRequests(s *pb.Session) (pools []string) {
 	for _, l := range s.Requested {
-		if isPause(l.Size) && l.Limit > 0 && l.State != pb.RequestedLock_STATE_KEPT {
+		if cli.IsPause(l.Size) && l.Limit > 0 && l.State != pb.RequestedLock_STATE_KEPT {
 			pools = append(pools, l.Lock)
 		}
 	}
@@ -99,6 +99,6 @@ func (t *waitTree) addResumeCommands() {
 			t.addOmission(0, english.Plural(len(others)-i, "more paused pool", ""))
 			break
 		}
-		t.print(0, "an admin can resume %s: %s", escape.Terminal(lock), poolCommand("unset", lock))
+		t.print(0, "an admin can resume %s: %s", escape.Terminal(lock), cli.PoolCommand("unset", lock))
 	}
 }

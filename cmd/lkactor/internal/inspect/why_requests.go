@@ -30,7 +30,7 @@ var requestedStates = []struct {
 func (t *waitTree) addRequests(ctx context.Context) error {
 	for i, id := range t.waiting {
 		s, err := t.client.GetSession(ctx, id) // a list of sessions lacks their requests
-		if err != nil && !isGone(err) {
+		if err != nil && !cli.IsGone(err) {
 			return err
 		}
 		if s.GetWaitingFor() == "" {
@@ -52,7 +52,7 @@ func (t *waitTree) addRequests(ctx context.Context) error {
 		}
 		if !t.blocker.needsResize() {
 			t.print(0, "to stop the waiting job %s: lkactor revoke --session %s",
-				cli.SessionLabel(s.Info), shellWord(id, "SESSION"))
+				cli.SessionLabel(s.Info), cli.ShellWord(id, "SESSION"))
 		}
 
 		if rest := len(t.waiting) - i - 1; !t.all && rest > 0 {

@@ -7,10 +7,9 @@ import (
 	"testing"
 
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli/clitest"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
-	"github.com/leasekeeper/lkactor/sequencer/query"
 )
 
 // A convoy is a service that answers queries about a fixed state, and counts them.
@@ -21,11 +20,7 @@ type convoy struct {
 
 func (c *convoy) RoundTrip(_ context.Context, req *pb.Request) (*pb.Response, error) {
 	c.queries++
-	if req.GetListProblems() != nil {
-		return &pb.Response{Result: &pb.Response_ListProblems{ListProblems: new(pb.ListProblemsResponse)}}, nil
-	}
-	resp, _ := query.Answer(c.Reader(), req, c.Now(), access.Local())
-	return resp, nil
+	return clitest.Answer(c.Machine, req), nil
 }
 
 // add opens a session that acquires locks. The lock "pool" is shared.

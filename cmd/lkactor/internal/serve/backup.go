@@ -33,8 +33,8 @@ directory with --data. 'lkactor verify' shows which one is the most up to date.`
 	online := cmd.RunE // set by AdminCommand, and used only without --data
 
 	dir := cmd.Flags().String("data", "", "back up the data `DIR` of a stopped server")
-	var skip skipList
-	skip.addFlag(cmd.Flags())
+	var skip cli.SkipList
+	skip.AddFlag(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
 		case *dir == "" && skip != nil:

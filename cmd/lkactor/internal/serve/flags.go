@@ -31,7 +31,7 @@ type serveFlags struct {
 	journal         journalFlags
 	clusterListen   string
 	electionTimeout time.Duration
-	skip            skipList
+	skip            cli.SkipList
 
 	history         bool
 	historyFileSize byteSize
@@ -58,7 +58,7 @@ func (s *serveFlags) addFlags(f *pflag.FlagSet) {
 		"`ADDR` to bind for members (default: the one\nin --cluster or --join; for a DNS name, its\nport on all interfaces)")
 	f.DurationVar(&s.electionTimeout, "election-timeout", durable.DefaultTimeout,
 		"`TIME` without a heartbeat after which members\nelect a new leader")
-	s.skip.addFlag(f)
+	s.skip.AddFlag(f)
 
 	f.BoolVar(&s.history, "history", true, "record events in DIR/history")
 	s.historyFileSize = durable.DefaultHistoryFileBytes
@@ -69,25 +69,6 @@ func (s *serveFlags) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&s.logFormat, "log-format", "text", "`FORMAT`: text or json")
 	f.TextVar(&s.logLevel, "log-level", slog.LevelInfo, "`LEVEL`: debug, info, warn, error")
 	f.StringVar(&s.debugListen, "debug-listen", "", "serve pprof on this loopback `ADDR`")
-}
-
-// setFromEnvironment sets each flag that is not on the command line from its environment variable,
-// unless that is empty.
-func setFromEnvironment(flags *pflag.FlagSet) (err error) {
-	flags.VisitAll(func(f *pflag.Flag) {
-		if err != nil || f.Changed {
-			return
-		}
-		name := "LKACTOR_" + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
-		value := os.Getenv(name)
-		if value == "" {
-			return
-		}
-		if setErr := flags.Set(f.Name, value); setErr != nil {
-			err = cli.Exitf(cli.ExitUsage, "%s: %w", name, setErr)
-		}
-	})
-	return err
 }
 
 // isSet reports whether an environment variable exists, even if it is empty.

@@ -21,10 +21,10 @@ import (
 
 // NewRestore returns the command "lkactor restore".
 func NewRestore() *cobra.Command {
-	var member memberFlags
+	var member cli.MemberFlags
 	shared := pflag.NewFlagSet("member", pflag.ContinueOnError)
-	member.addFlags(shared)
-	setting := tokenFloor(actors.AutoTokenFloor)
+	member.AddFlags(shared)
+	setting := cli.TokenFloor(actors.AutoTokenFloor)
 	cmd := &cobra.Command{
 		Use:   "restore FILE",
 		Short: "Create a data directory from a backup",
@@ -46,7 +46,7 @@ is a number, the new floor must be higher.`,
 	}
 	out := cli.NewReporter(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		if err := setFromEnvironment(shared); err != nil {
+		if err := cli.SetFromEnvironment(shared); err != nil {
 			return err
 		}
 		if err := checkAboveOldFloor(lease.Token(setting)); err != nil {
@@ -57,14 +57,14 @@ is a number, the new floor must be higher.`,
 			return &cli.CodeError{Code: cli.ExitConfig, Err: err}
 		}
 		defer file.Close()
-		restored, err := durable.Restore(member.dir, file, lease.Token(setting), durable.Config{Member: member.id})
+		restored, err := durable.Restore(member.Dir, file, lease.Token(setting), durable.Config{Member: member.ID})
 		if err != nil {
 			return &cli.CodeError{Code: cli.ExitConfig, Err: fmt.Errorf("%s: %w", args[0], cli.WithFlagNames(err))}
 		}
 		floor := restored.TokenFloor
 		taken := restored.BackupTime.UTC().Format(time.RFC3339)
 		fields := cli.Fields{
-			"dir":        member.dir,
+			"dir":        member.Dir,
 			"tokenFloor": fmt.Sprint(floor),
 			"backupTime": taken,
 			"poolSizes":  restored.PoolSizes,
@@ -72,7 +72,7 @@ is a number, the new floor must be higher.`,
 		return out.Print(fields,
 			"Restored member %s into %s. All new tokens will be above %d.\n%s\n"+
 				"In a cluster, start the others on empty directories, and add them with 'lkactor cluster add'.%s",
-			member.id, member.dir, floor, describeTimes(restored, lease.Token(setting), time.Now()),
+			member.ID, member.Dir, floor, describeTimes(restored, lease.Token(setting), time.Now()),
 			describePools(restored.PoolSizes))
 	}
 	cmd.Flags().AddFlagSet(shared)

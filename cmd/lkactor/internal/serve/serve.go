@@ -59,7 +59,7 @@ Every flag has an environment variable, such as LKACTOR_LOG_LEVEL for
     --auth-file auth.yaml --token-floor auto`,
 		Args: cli.ExactArgs(0, "no arguments"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := setFromEnvironment(cmd.Flags()); err != nil {
+			if err := cli.SetFromEnvironment(cmd.Flags()); err != nil {
 				return err
 			}
 			if err := s.validate(cmd.Flags()); err != nil {
@@ -144,7 +144,7 @@ func (s *serveFlags) run(ctx context.Context, stdout io.Writer, log *serverLog) 
 	storage := "memory only"
 	if !s.memory {
 		var journal *durable.Journal
-		journal, err = durable.Open(s.journal.dir, journalConfig)
+		journal, err = durable.Open(s.journal.Dir, journalConfig)
 		if err != nil {
 			return &cli.CodeError{Code: cli.ExitConfig, Err: cli.WithFlagNames(err)}
 		}
@@ -158,7 +158,7 @@ func (s *serveFlags) run(ctx context.Context, stdout io.Writer, log *serverLog) 
 			}
 		}()
 		engineConfig.Journal = journal
-		storage = s.journal.dir
+		storage = s.journal.Dir
 	}
 
 	system := cli.NewActorSystem()
@@ -213,16 +213,16 @@ func serve(ctx context.Context, engine *actors.Engine, srv *server.Server, l net
 	defer cancel()
 	stopErr := engine.Stop(stopCtx)
 	if stopErr == context.DeadlineExceeded {
-		return errors.Join(journalError(err), errStopTimeout)
+		return errors.Join(cli.JournalError(err), errStopTimeout)
 	}
 
 	drainCtx, cancel := context.WithTimeout(context.Background(), drainTimeout)
 	defer cancel()
 	_ = srv.Shutdown(drainCtx) // clients that are cut off retry
 	if stopErr != nil {
-		return journalError(stopErr)
+		return cli.JournalError(stopErr)
 	}
-	return journalError(err)
+	return cli.JournalError(err)
 }
 
 func (s *serveFlags) listenForClients(files *reloader) (net.Listener, error) {

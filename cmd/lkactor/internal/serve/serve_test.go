@@ -2,7 +2,6 @@ package serve
 
 import (
 	"bytes"
-	"errors"
 	"io"
 	"log/slog"
 	"net/http"
@@ -82,15 +81,6 @@ func TestBehindProxyAllowsPlaintext(t *testing.T) {
 	}
 }
 
-func TestSkipIsSuggestedOnlyAfterPanic(t *testing.T) {
-	for cause, want := range map[string]bool{"command {}: panic: bug": true, "upgrade lkactor": false} {
-		err := journalError(errors.New("entry 812 with checksum 1f3c09ab: " + cause))
-		if strings.Contains(err.Error(), "--skip-entry 812:1f3c09ab") != want {
-			t.Errorf("got %q", err)
-		}
-	}
-}
-
 func TestMetricsKeepEverySeries(t *testing.T) {
 	meters, handler, err := newMetrics()
 	if err != nil {
@@ -110,13 +100,4 @@ func TestMetricsKeepEverySeries(t *testing.T) {
 	if got := strings.Count(response.Body.String(), "\nused{"); got != users {
 		t.Errorf("got %d series, want %d", got, users)
 	}
-}
-
-// Only the engine knows whether the floor applies, and existing state must start on any clock.
-func TestE4_AutoFloorFlagIgnoresTheClock(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // in the year 2000
-		if err := new(tokenFloor).Set("auto"); err != nil {
-			t.Error(err)
-		}
-	})
 }

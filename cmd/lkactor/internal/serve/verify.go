@@ -12,7 +12,7 @@ import (
 
 // NewVerify returns the command "lkactor verify".
 func NewVerify() *cobra.Command {
-	var skip skipList
+	var skip cli.SkipList
 	cmd := &cobra.Command{
 		Use:   "verify DIR",
 		Short: "Check the data directory of a stopped server",
@@ -36,7 +36,7 @@ To check a backup file, restore it into a temporary directory.`,
 		return out.Print(cli.Fields{"dir": args[0], "term": end.Term, "index": end.Index},
 			"%s is intact. Its log ends at term %d, index %d.", args[0], end.Term, end.Index)
 	}
-	skip.addFlag(cmd.Flags())
+	skip.AddFlag(cmd.Flags())
 	return cmd
 }
 
@@ -45,5 +45,5 @@ func offlineError(err error) error {
 	if errors.Is(err, durable.ErrInUse) {
 		err = fmt.Errorf("%w; stop the server first", err)
 	}
-	return journalError(err)
+	return cli.JournalError(err)
 }

@@ -1,4 +1,4 @@
-package serve
+package cli
 
 import (
 	"fmt"
@@ -9,27 +9,29 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 )
 
-// A tokenFloor is the value of --token-floor: a number or "auto".
-type tokenFloor lease.Token
+// A TokenFloor is the value of --token-floor: a number or "auto".
+type TokenFloor lease.Token
 
-func (*tokenFloor) Type() string { return "floor" }
+// Type implements [pflag.Value].
+func (*TokenFloor) Type() string { return "floor" }
 
-func (f *tokenFloor) String() string {
+func (f *TokenFloor) String() string {
 	if lease.Token(*f) == actors.AutoTokenFloor {
 		return "auto"
 	}
 	return strconv.FormatInt(int64(*f), 10)
 }
 
-func (f *tokenFloor) Set(text string) error {
+// Set implements [pflag.Value].
+func (f *TokenFloor) Set(text string) error {
 	if text == "auto" {
-		*f = tokenFloor(actors.AutoTokenFloor)
+		*f = TokenFloor(actors.AutoTokenFloor)
 		return nil
 	}
 	n, err := strconv.ParseInt(text, 10, 64)
 	if err != nil || machine.CheckTokenFloor(lease.Token(n)) != nil {
 		return fmt.Errorf("want auto, or a number between 0 and %d", int64(lease.MaxTokenFloor))
 	}
-	*f = tokenFloor(n)
+	*f = TokenFloor(n)
 	return nil
 }

@@ -1,0 +1,110 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// ListLocks returns the locks that start with prefix and are in use or have a size, each with as
+// many holders and waiters as the service reports for a single lock.
+func ListLocks(ctx context.Context, c *client.Client, prefix string, onlyContended bool) ([]*pb.Lock, error) {
+	list := c.Locks
+	if onlyContended {
+		list = c.ContendedLocks
+	}
+	var locks []*pb.Lock
+	for lock, err := range list(ctx, prefix) {
+		if err == nil && Unlisted(lock) > 0 {
+			lock, err = c.GetLock(ctx, lock.Name)
+		}
+		if err != nil {
+			return nil, err
+		}
+		locks = append(locks, lock)
+	}
+	return locks, nil
+}
+
+// Unlisted returns the number of holders and waiters that the service left out of lock.
+func Unlisted(lock *pb.Lock) int {
+	return int(lock.HolderCount+lock.WaiterCount) - len(lock.Holders) - len(lock.Waiters)
+}
+
+// FindSessions returns the session with the given ID, or else all sessions with that name. If it
+// finds none and searchLocks is set, it continues with findSessionsByLock.
+func FindSessions(ctx context.Context, c *client.Client, idOrName string, searchLocks bool) ([]*pb.Session, error) {
+	session, err := c.GetSession(ctx, idOrName)
+	if err == nil {
+		return []*pb.Session{session}, nil
+	}
+	if !errors.Is(err, client.ErrSessionNotFound) && !errors.Is(err, client.ErrInvalidArgument) {
+		return nil, err
+	}
+
+	var named []*pb.Session
+	for session, err := range c.Sessions(ctx, idOrName) {
+		if err != nil {
+			return nil, err
+		}
+		if session.Info.Name != idOrName { // exact matches sort first
+			break
+		}
+		named = append(named, session)
+	}
+	if len(named) == 0 && searchLocks {
+		return findSessionsByLock(ctx, c, idOrName)
+	}
+	return named, nil
+}
+
+// findSessionsByLock searches the holders and waiters of all visible locks. This finds other users'
+// sessions, which ListSessions hides from a user whose roles cover only some prefixes.
+func findSessionsByLock(ctx context.Context, c *client.Client, name string) ([]*pb.Session, error) {
+	ids := make(map[string]bool)
+	consider := func(s *pb.SessionInfo) {
+		if MatchesSession(s, name) {
+			ids[s.Id] = true
+		}
+	}
+	locks, err := ListLocks(ctx, c, "", false)
+	if err != nil {
+		return nil, err
+	}
+	for _, lock := range locks {
+		for _, h := range lock.Holders {
+			consider(h.Session)
+		}
+		for _, w := range lock.Waiters {
+			consider(w.Session)
+		}
+	}
+
+	var found []*pb.Session
+	for _, id := range slices.Sorted(maps.Keys(ids)) {
+		session, err := c.GetSession(ctx, id)
+		if IsGone(err) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		found = append(found, session)
+	}
+	return found, nil
+}
+
+// MatchesSession reports whether name is the ID, name or label of s.
+func MatchesSession(s *pb.SessionInfo, name string) bool {
+	return name == s.GetId() || name == s.GetName() || name == SessionLabel(s)
+}
+
+// IsGone reports whether err means that a session that was just listed has since ended or is no
+// longer visible to the user.
+func IsGone(err error) bool {
+	return errors.Is(err, client.ErrSessionNotFound) || errors.Is(err, client.ErrPermissionDenied)
+}

@@ -1,0 +1,90 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/leasekeeper/lkactor/actors/durable"
+)
+
+// MemberFlags holds the flags that serve and restore share.
+type MemberFlags struct {
+	Dir string
+	ID  string
+}
+
+// AddFlags adds --data and --id to f.
+func (m *MemberFlags) AddFlags(f *pflag.FlagSet) {
+	f.StringVar(&m.Dir, "data", "lkactor.data", "data `DIR`")
+	f.StringVar(&m.ID, "id", durable.DefaultMember, "`NAME` of this member")
+}
+
+// SetFromEnvironment sets each flag that is not on the command line from its environment variable,
+// unless that is empty.
+func SetFromEnvironment(flags *pflag.FlagSet) (err error) {
+	flags.VisitAll(func(f *pflag.Flag) {
+		if err != nil || f.Changed {
+			return
+		}
+		name := "LKACTOR_" + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
+		value := os.Getenv(name)
+		if value == "" {
+			return
+		}
+		if setErr := flags.Set(f.Name, value); setErr != nil {
+			err = Exitf(ExitUsage, "%s: %w", name, setErr)
+		}
+	})
+	return err
+}
+
+// A SkipList is the value of --skip-entry.
+type SkipList []durable.Skip
+
+// AddFlag adds --skip-entry to f.
+func (l *SkipList) AddFlag(f *pflag.FlagSet) {
+	f.Var(l, "skip-entry", "`LIST` of log entries that cannot be applied:\nINDEX:CHECKSUM,...")
+}
+
+// Type implements [pflag.Value].
+func (*SkipList) Type() string { return "list" }
+
+func (l *SkipList) String() string {
+	var items []string
+	for _, s := range *l {
+		items = append(items, fmt.Sprintf("%d:%08x", s.Index, s.Checksum))
+	}
+	return strings.Join(items, ",")
+}
+
+// Set implements [pflag.Value]. It adds to the list, so the flag can be repeated.
+func (l *SkipList) Set(text string) error {
+	for item := range strings.SplitSeq(text, ",") {
+		var s durable.Skip
+		// The newline in the format makes Sscanf reject any text after the checksum.
+		if _, err := fmt.Sscanf(item, "%d:%x\n", &s.Index, &s.Checksum); err != nil {
+			return errors.New("want INDEX:CHECKSUM from the server's error, such as 812:1f3c09ab")
+		}
+		*l = append(*l, s)
+	}
+	return nil
+}
+
+// JournalError is like WithFlagNames, but also says how to skip a log entry that panicked. It
+// returns nil if err is nil.
+func JournalError(err error) error {
+	if err == nil {
+		return nil
+	}
+	entry := regexp.MustCompile(`entry (\d+) with checksum (\w{8}):.*panic`).FindStringSubmatch(err.Error())
+	if entry != nil {
+		err = fmt.Errorf("%w\nIf this entry fails on every member, restart all of them with --skip-entry %s:%s",
+			err, entry[1], entry[2])
+	}
+	return WithFlagNames(err)
+}
