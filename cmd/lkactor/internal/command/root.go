@@ -12,12 +12,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/admin"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/backup"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/demo"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/replay"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/inspect"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/intervene"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/publish"
-	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/replay"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/run"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/serve"
 )
@@ -102,12 +104,14 @@ func newRoot() *cobra.Command {
 		}
 		root.AddCommand(commands...)
 	}
-	group("Run jobs", append(run.Commands(), publish.NewPublish(), publish.NewResolve())...)
-	group("Inspect and unblock",
-		inspect.NewLocks(), inspect.NewSessions(), inspect.NewWhy(), inspect.NewWatch(), inspect.NewRevoke(),
-		inspect.NewPool(), inspect.NewOnce(), inspect.NewLatest())
-	group("Operate the service",
-		serve.NewServe(), admin.NewCluster(), admin.NewKey(), serve.NewBackup(), serve.NewRestore(), serve.NewVerify())
+	// Each group has its own package, so that the help leads a reader to a command's code.
+	group("Run jobs", run.Commands()...)
+	group("Publish results", publish.NewPublish(), publish.NewResolve())
+	group("Inspect", inspect.NewLocks(), inspect.NewSessions(), inspect.NewWhy(), inspect.NewWatch())
+	group("Intervene", intervene.NewRevoke(), intervene.NewPool(), intervene.NewOnce(), intervene.NewLatest())
+	group("Serve", serve.NewServe())
+	group("Administer members and users", admin.NewCluster(), admin.NewKey())
+	group("Back up and restore", backup.NewBackup(), backup.NewRestore(), backup.NewVerify())
 	group("Investigate incidents", incident.NewCheck(), incident.NewExplain(), replay.NewCommand())
 	root.AddCommand(demo.NewCommand(), newVersion())
 	root.AddCommand(&cobra.Command{Use: "exit-codes", Short: "The exit codes of all commands", Long: cli.ExitCodesHelp})

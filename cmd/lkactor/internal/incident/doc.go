@@ -1,3 +1,4 @@
 // Package incident implements "lkactor check" and "lkactor explain". Package check compares
-// results with the rules, and packages trace and timeline describe what happened.
+// results with the rules, and packages trace and timeline describe what happened. Package replay
+// has the third command for incidents, "lkactor replay".
 package incident

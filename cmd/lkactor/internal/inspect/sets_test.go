@@ -2,12 +2,8 @@ package inspect
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 
-	"github.com/spf13/cobra"
-
-	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli/clitest"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -50,19 +46,4 @@ func TestTablesMarkASet(t *testing.T) {
 		t.Fatal(err)
 	}
 	clitest.WantTexts(t, waitingForCell(session), "in/0001 +1499")
-}
-
-func TestRevokeAWaitingSet(t *testing.T) {
-	var text strings.Builder
-	cmd := new(cobra.Command)
-	cmd.SetOut(&text)
-	out := cli.NewReporter(cmd)
-	if err := revokeLock(t.Context(), clitest.StartWideJob(t), out, "in/0000", revokeFlags{}); err != nil {
-		t.Fatal(err)
-	}
-	if err := revokeSession(t.Context(), clitest.StartWideJob(t), out, "job", false); err != nil {
-		t.Fatal(err)
-	}
-	clitest.WantTexts(t, text.String(),
-		"Revoked in/0000 from job. The lease has ended.", "Its request for 1500 locks is canceled, and it holds none.")
 }

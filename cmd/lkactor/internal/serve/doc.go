@@ -1,3 +1,3 @@
-// Package serve implements "lkactor serve", and the commands that save, recreate and check its data
-// directory: backup, restore and verify.
+// Package serve implements "lkactor serve", which runs one member of the service. It turns flags and
+// environment variables into an engine, a journal and a server, and reloads their files.
 package serve

@@ -135,8 +135,14 @@ func TestWhyNamesIdlePauses(t *testing.T) {
 	clitest.WantTexts(t, overview, "2 more pools not shown", "lkactor pool unset LOCK")
 }
 
-// Removing a size can lower a pool, and so cause a deadlock.
-func TestUnsetReportsVictims(t *testing.T) {
+func TestWatchNamesTheSize(t *testing.T) {
+	for size, want := range map[uint32]string{0: "lock=pool size=paused user=ops", 2: "lock=pool size=2 user=ops"} {
+		e := &pb.Event{Type: pb.EventType_EVENT_TYPE_SIZE_SET, Lock: "pool", Size: &size, User: "ops"}
+		clitest.WantTexts(t, formatEvent(e), "size-set", want)
+	}
+}
+
+func TestWatchNamesTheResizeThatCausedADeadlock(t *testing.T) {
 	f, c := clitest.NewFleet(t)
 	clitest.Resize(t, c, "pool", 2)
 	f.AcquireSlot("running", "pool", 1)
@@ -146,39 +152,11 @@ func TestUnsetReportsVictims(t *testing.T) {
 	f.Acquire("stuck", "table")
 
 	unset := &pb.Request{Op: &pb.Request_Resize{Resize: &pb.ResizeRequest{Lock: "pool"}}}
-	resp, events := machinetest.Apply(f.Machine, &pb.Command{Kind: &pb.Command_Request{Request: unset}})
-	text := clitest.Printed(t, func(out *cli.Reporter) error { return printResize(out, "pool", nil, resp.GetResize()) })
-	clitest.WantTexts(t, text, "was 2, and is now 1 (the jobs' limit)", "aborted 1 waiting job;")
+	_, events := machinetest.Apply(f.Machine, &pb.Command{Kind: &pb.Command_Request{Request: unset}})
 
 	var watched strings.Builder
 	for _, e := range events {
 		watched.WriteString(formatEvent(e))
 	}
 	clitest.WantTexts(t, watched.String(), "size-removed", "(caused by the resize of pool)")
-}
-
-func TestWatchNamesTheSize(t *testing.T) {
-	for size, want := range map[uint32]string{0: "lock=pool size=paused user=ops", 2: "lock=pool size=2 user=ops"} {
-		e := &pb.Event{Type: pb.EventType_EVENT_TYPE_SIZE_SET, Lock: "pool", Size: &size, User: "ops"}
-		clitest.WantTexts(t, formatEvent(e), "size-set", want)
-	}
-}
-
-func TestResizeErrors(t *testing.T) {
-	unknown := cli.ServiceError(resizeError(client.ErrOutcomeUnknown))
-	clitest.WantTexts(t, unknown.Error(), "may still change, even after a later", "now and again later")
-
-	_, c := clitest.NewFleet(t)
-	for i := range 10_000 {
-		clitest.Resize(t, c, fmt.Sprint("pool", i), 1)
-	}
-	_, err := c.SetPoolSize(t.Context(), "another", 1, true)
-	full := cli.ServiceError(resizeError(err))
-	clitest.WantTexts(t, full.Error(), "10000 locks have a stored size", "unset one")
-
-	for _, err := range []error{unknown, full} {
-		if code := cli.ExitCode(err); code != cli.ExitUnavailable {
-			t.Errorf("exit code %d for %v, want %d", code, err, cli.ExitUnavailable)
-		}
-	}
 }

@@ -1,4 +1,4 @@
-package inspect
+package intervene
 
 import (
 	"context"

@@ -1,0 +1,47 @@
+package intervene
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli/clitest"
+	"github.com/leasekeeper/lkactor/sequencer/machine/machinetest"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// Removing a size can lower a pool, and so cause a deadlock.
+func TestUnsetReportsVictims(t *testing.T) {
+	f, c := clitest.NewFleet(t)
+	clitest.Resize(t, c, "pool", 2)
+	f.AcquireSlot("running", "pool", 1)
+	f.AcquireSlot("stuck", "pool", 1)
+	f.Acquire("keeper", "table")
+	f.AcquireSlot("keeper", "pool", 1)
+	f.Acquire("stuck", "table")
+
+	unset := &pb.Request{Op: &pb.Request_Resize{Resize: &pb.ResizeRequest{Lock: "pool"}}}
+	resp, _ := machinetest.Apply(f.Machine, &pb.Command{Kind: &pb.Command_Request{Request: unset}})
+	text := clitest.Printed(t, func(out *cli.Reporter) error { return printResize(out, "pool", nil, resp.GetResize()) })
+	clitest.WantTexts(t, text, "was 2, and is now 1 (the jobs' limit)", "aborted 1 waiting job;")
+}
+
+func TestResizeErrors(t *testing.T) {
+	unknown := cli.ServiceError(resizeError(client.ErrOutcomeUnknown))
+	clitest.WantTexts(t, unknown.Error(), "may still change, even after a later", "now and again later")
+
+	_, c := clitest.NewFleet(t)
+	for i := range 10_000 {
+		clitest.Resize(t, c, fmt.Sprint("pool", i), 1)
+	}
+	_, err := c.SetPoolSize(t.Context(), "another", 1, true)
+	full := cli.ServiceError(resizeError(err))
+	clitest.WantTexts(t, full.Error(), "10000 locks have a stored size", "unset one")
+
+	for _, err := range []error{unknown, full} {
+		if code := cli.ExitCode(err); code != cli.ExitUnavailable {
+			t.Errorf("exit code %d for %v, want %d", code, err, cli.ExitUnavailable)
+		}
+	}
+}
