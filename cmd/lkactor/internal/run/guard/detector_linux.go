@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// broadcastDelay is how long to wait for a signal to reach the witness too. Some senders, such
+	// broadcastDelay is how long to wait for a signal to reach the detector too. Some senders, such
 	// as systemd and timeout(1), signal processes one by one.
 	broadcastDelay = 20 * time.Millisecond
 	// For mergeWindow after a signal has gone to the whole group, the same signal to the wrapper
@@ -23,61 +23,61 @@ const (
 	mergeWindow = 500 * time.Millisecond
 )
 
-// A witness distinguishes signals to the process group from signals to the wrapper alone. The job
-// receives the former directly, so forwarding them would deliver Ctrl-C twice.
+// A groupSignalDetector distinguishes signals to the process group from signals to the wrapper
+// alone. The job receives the former directly, so forwarding them would deliver Ctrl-C twice.
 //
-// The kernel does not tell a process how a signal was addressed. The witness is therefore a
+// The kernel does not tell a process how a signal was addressed. The detector therefore runs a
 // separate process in the same group. It blocks all signals, so any signal to the group stays
 // pending and shows in /proc. That process is an idle cat(1), because a Go program cannot keep
 // signals blocked. If cat is not installed, every signal is forwarded.
-type witness struct {
+type groupSignalDetector struct {
 	cat       *exec.Cmd // or nil
 	seen      map[syscall.Signal]time.Time
 	unclaimed uint64 // group signals that the wrapper has yet to handle
 }
 
-func newWitness() *witness {
-	return &witness{cat: startCat(), seen: make(map[syscall.Signal]time.Time)}
+func newGroupSignalDetector() *groupSignalDetector {
+	return &groupSignalDetector{cat: startCat(), seen: make(map[syscall.Signal]time.Time)}
 }
 
-func (w *witness) close() { stopCat(w.cat) }
+func (d *groupSignalDetector) close() { stopCat(d.cat) }
 
 // justSaw reports whether s, which the wrapper has just received, went to the whole group.
-func (w *witness) justSaw(s syscall.Signal) bool {
+func (d *groupSignalDetector) justSaw(s syscall.Signal) bool {
 	since := time.Now().Add(-mergeWindow)
 	bit := signalBit(s)
 	check := func() bool {
-		w.collect()
-		return w.unclaimed&bit != 0 || w.seen[s].After(since)
+		d.collect()
+		return d.unclaimed&bit != 0 || d.seen[s].After(since)
 	}
 	if !check() {
 		time.Sleep(broadcastDelay)
 	}
 	toGroup := check()
-	w.unclaimed &^= bit
+	d.unclaimed &^= bit
 	return toGroup
 }
 
 // saw reports whether s has ever gone to the whole group.
-func (w *witness) saw(s syscall.Signal) bool {
-	w.collect()
-	return !w.seen[s].IsZero()
+func (d *groupSignalDetector) saw(s syscall.Signal) bool {
+	d.collect()
+	return !d.seen[s].IsZero()
 }
 
 // collect records the signals that are pending on the cat process, and clears them by replacing
 // that process. The new process starts before the old one stops, so no signal is missed.
-func (w *witness) collect() {
-	old := w.cat
+func (d *groupSignalDetector) collect() {
+	old := d.cat
 	if pendingSignals(old) == 0 {
 		return
 	}
-	w.cat = startCat()
+	d.cat = startCat()
 	pending := pendingSignals(old)
 	stopCat(old)
-	w.unclaimed |= pending
+	d.unclaimed |= pending
 	for s := syscall.Signal(1); s <= maxSignal; s++ {
 		if pending&signalBit(s) != 0 {
-			w.seen[s] = time.Now()
+			d.seen[s] = time.Now()
 		}
 	}
 }

@@ -4,7 +4,7 @@
 //	wrapper ("lkactor run")       holds the lease; sends deadlines and signals to the guard
 //	├── guard ("lkactor guard")   enforces the latest deadline; reports the result
 //	│   └── job and descendants
-//	└── witness                   reveals which signals went to the whole process group
+//	└── cat                       detects which signals went to the whole process group
 //
 // The guard sends SIGTERM when a third of the TTL is left and SIGKILL when a sixth is left. It
 // needs only a clock for that, so the job also ends if the wrapper is killed, stopped or cut off

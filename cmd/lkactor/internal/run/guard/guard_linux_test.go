@@ -146,10 +146,10 @@ func TestNameOfAProcessCannotHideIt(t *testing.T) {
 	}
 }
 
-func TestWitnessRemembersSignalsToTheGroup(t *testing.T) {
+func TestDetectorRemembersSignalsToTheGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		before := len(descendants()) // this process may have adopted orphans of earlier tests
-		w := newWitness()
+		d := newGroupSignalDetector()
 		expect := func(what string, got, want bool) {
 			t.Helper()
 			if got != want {
@@ -157,23 +157,23 @@ func TestWitnessRemembersSignalsToTheGroup(t *testing.T) {
 			}
 		}
 
-		_ = w.cat.Process.Signal(syscall.SIGINT)
-		expect("saw another signal", w.justSaw(syscall.SIGTERM), false)
+		_ = d.cat.Process.Signal(syscall.SIGINT)
+		expect("saw another signal", d.justSaw(syscall.SIGTERM), false)
 		time.Sleep(time.Second)
-		expect("saw it, although the wrapper is late", w.justSaw(syscall.SIGINT), true)
-		expect("saw a later one to the wrapper", w.justSaw(syscall.SIGINT), false)
-		expect("has ever seen it", w.saw(syscall.SIGINT), true)
+		expect("saw it, although the wrapper is late", d.justSaw(syscall.SIGINT), true)
+		expect("saw a later one to the wrapper", d.justSaw(syscall.SIGINT), false)
+		expect("has ever seen it", d.saw(syscall.SIGINT), true)
 
 		// The sender signals the processes one by one, and the wrapper twice.
-		cat := w.cat
+		cat := d.cat
 		time.AfterFunc(10*time.Millisecond, func() { _ = cat.Process.Signal(syscall.SIGHUP) })
-		expect("saw a delayed signal", w.justSaw(syscall.SIGHUP), true)
+		expect("saw a delayed signal", d.justSaw(syscall.SIGHUP), true)
 		time.Sleep(400 * time.Millisecond)
-		expect("saw its duplicate", w.justSaw(syscall.SIGHUP), true)
+		expect("saw its duplicate", d.justSaw(syscall.SIGHUP), true)
 
-		_ = w.cat.Process.Signal(syscall.SIGUSR1)
-		expect("saw one that the wrapper has not handled", w.saw(syscall.SIGUSR1), true)
-		w.close()
+		_ = d.cat.Process.Signal(syscall.SIGUSR1)
+		expect("saw one that the wrapper has not handled", d.saw(syscall.SIGUSR1), true)
+		d.close()
 		expect("processes are left", len(descendants()) > before, false)
 	})
 }

@@ -41,13 +41,14 @@ func executable() (string, error) { return os.Executable() }
 func becomeSubreaper() {}
 func killDescendants() {}
 
-// A witness has nothing to do here, because signals to the caller's group do not reach the job.
-type witness struct{}
+// A groupSignalDetector has nothing to do here, because signals to the caller's group do not reach
+// the job.
+type groupSignalDetector struct{}
 
-func newWitness() *witness                   { return nil }
-func (*witness) close()                      {}
-func (*witness) justSaw(syscall.Signal) bool { return false }
-func (*witness) saw(syscall.Signal) bool     { return false }
+func newGroupSignalDetector() *groupSignalDetector       { return nil }
+func (*groupSignalDetector) close()                      {}
+func (*groupSignalDetector) justSaw(syscall.Signal) bool { return false }
+func (*groupSignalDetector) saw(syscall.Signal) bool     { return false }
 
 // A processTree is the job's process group. Only the foreground group can read a terminal, so the
 // job's group temporarily replaces the caller's in the foreground.

@@ -77,13 +77,13 @@ func (j Job) Run(ctx context.Context, signals *Signals) (Result, error) {
 		return Result{}, errors.New("the guard exited before starting the command")
 	}
 
-	witness := newWitness()
-	defer witness.close()
+	detector := newGroupSignalDetector()
+	defer detector.close()
 	signals.stopCanceling()
 	if ctx.Err() != nil {
 		return Result{}, ctx.Err()
 	}
-	return j.supervise(guard, conn, signals.caught, witness), nil
+	return j.supervise(guard, conn, signals.caught, detector), nil
 }
 
 // startGuard starts the guard and returns a connection to it. The guard inherits its end of the
@@ -115,7 +115,9 @@ func (j Job) startGuard() (*os.Process, *os.File, error) {
 }
 
 // supervise sends updates to the guard until it reports a result or dies.
-func (j Job) supervise(guard *os.Process, conn *os.File, signals <-chan os.Signal, witness *witness) Result {
+func (j Job) supervise(
+	guard *os.Process, conn *os.File, signals <-chan os.Signal, detector *groupSignalDetector,
+) Result {
 	var (
 		pid    int
 		result Result
@@ -147,7 +149,7 @@ func (j Job) supervise(guard *os.Process, conn *os.File, signals <-chan os.Signa
 		case <-ticker.C:
 		case s := <-signals:
 			next.Signal = s.(syscall.Signal)
-			next.ToGroup = witness.justSaw(next.Signal)
+			next.ToGroup = detector.justSaw(next.Signal)
 			received[next.Signal] = true
 		case err := <-done:
 			if err != nil {
@@ -155,15 +157,15 @@ func (j Job) supervise(guard *os.Process, conn *os.File, signals <-chan os.Signa
 				return Result{Code: 128 + int(syscall.SIGKILL), Lost: expiring}
 			}
 			result.Late = result.EndedAt >= deadline // the guard may have missed extensions
-			result.Interrupted = wasInterrupted(received, signals, witness)
+			result.Interrupted = wasInterrupted(received, signals, detector)
 			if result.Code == 0 {
 				return result
 			}
 			switch {
-			case witness.saw(syscall.SIGINT) && !signal.Ignored(syscall.SIGINT):
+			case detector.saw(syscall.SIGINT) && !signal.Ignored(syscall.SIGINT):
 				// Ctrl-C must end the calling script even if the job caught it and then failed.
 				result.Signal = syscall.SIGINT
-			case result.Signal != 0 && !received[result.Signal] && !witness.saw(result.Signal):
+			case result.Signal != 0 && !received[result.Signal] && !detector.saw(result.Signal):
 				// The signal reached only the job, so the wrapper must not die of it.
 				result.Signal = 0
 			}
@@ -174,14 +176,14 @@ func (j Job) supervise(guard *os.Process, conn *os.File, signals <-chan os.Signa
 
 // wasInterrupted reports whether a signal that asks a process to stop has arrived. The job may have
 // reacted to its own copy before the wrapper has read the signal from pending.
-func wasInterrupted(received map[syscall.Signal]bool, pending <-chan os.Signal, witness *witness) bool {
+func wasInterrupted(received map[syscall.Signal]bool, pending <-chan os.Signal, detector *groupSignalDetector) bool {
 	for len(pending) > 0 {
 		s := <-pending
 		received[s.(syscall.Signal)] = true
 	}
 	stopSignals := []syscall.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM}
 	return slices.ContainsFunc(stopSignals, func(s syscall.Signal) bool {
-		return received[s] || (witness.saw(s) && !signal.Ignored(s))
+		return received[s] || (detector.saw(s) && !signal.Ignored(s))
 	})
 }
 

@@ -18,8 +18,8 @@ func TestWrapperDecidesWhetherJobEndedLate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	witness := newWitness()
-	defer witness.close()
+	detector := newGroupSignalDetector()
+	defer detector.close()
 	deadline := Now() + time.Hour
 	job := Job{TTL: time.Hour, Deadline: func() time.Duration { return deadline }}
 
@@ -38,7 +38,7 @@ func TestWrapperDecidesWhetherJobEndedLate(t *testing.T) {
 		if err := errors.Join(encoder.Encode(pid), encoder.Encode(Result{EndedAt: endedAt, Late: !want})); err != nil {
 			t.Fatal(err)
 		}
-		if got := job.supervise(self, wrapperEnd, nil, witness).Late; got != want {
+		if got := job.supervise(self, wrapperEnd, nil, detector).Late; got != want {
 			t.Errorf("Late = %v for a job that ended %v before the deadline, want %v", got, deadline-endedAt, want)
 		}
 	}
