@@ -254,14 +254,6 @@ func (f *explainFlags) qualify(log *trace.Log, finding, scope string) string {
 	return finding + scope + ".\n"
 }
 
-// precedesWindow reports whether e is over before --from.
-func (f *explainFlags) precedesWindow(e *trace.Event) bool {
-	if e.Kind == trace.Gap {
-		return isBefore(e.Expires, f.from)
-	}
-	return isBefore(e.At, f.from)
-}
-
 func (f *explainFlags) printEvent(w io.Writer, e *trace.Event) error {
 	if f.problems && !e.IsProblem() && !e.IsOutage() && e.Kind != trace.Gap {
 		return nil

@@ -1,0 +1,157 @@
+package incident
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
+)
+
+// This file determines the period that explain reads, and reports where the log does not cover it.
+
+const (
+	// maxIdleTime is the longest time for which a running server records nothing (E2).
+	maxIdleTime = time.Hour
+	// defaultPeriod is how much of a service's history is read without --from or --at.
+	defaultPeriod = 24 * time.Hour
+)
+
+// parseTimes sets f.from and f.to.
+func (f *explainFlags) parseTimes(cmd *cobra.Command, now time.Time) (err error) {
+	if f.atText != "" {
+		f.from, err = parseTime(f.atText, now, trace.Time{})
+		if err != nil {
+			return flagError(cmd, "at", err)
+		}
+		f.to = f.from
+		return nil
+	}
+	f.from, err = parseTime(f.fromText, now, trace.Time{})
+	if err != nil {
+		return flagError(cmd, "from", err)
+	}
+	f.to, err = parseTime(f.toText, now, f.from)
+	if err != nil {
+		return flagError(cmd, "to", err)
+	}
+	if f.from.IsWall() && f.to.IsWall() && isBefore(f.to, f.from) {
+		return flagError(cmd, "to", fmt.Errorf("%s is before --from, which is %s", f.to, f.from))
+	}
+	return nil
+}
+
+// limitPeriod applies defaultPeriod.
+func (f *explainFlags) limitPeriod(now time.Time) {
+	end := now
+	if f.to.Valid && f.to.Wall.Before(now) {
+		end = f.to.Wall
+	}
+	f.from = trace.Time{Wall: end.Add(-defaultPeriod), Valid: true}
+	f.limited = true
+}
+
+// announce says which times the history of a service covers.
+func (f *explainFlags) announce(cmd *cobra.Command, log *trace.Log) {
+	if !f.remote || !log.First.Valid {
+		return
+	}
+	notice := fmt.Sprintf("lkactor: the history covers %s to %s", log.First, log.Latest)
+	if f.limited && isBefore(log.First, f.from) {
+		notice += fmt.Sprintf("; reading the 24 hours from %s (see --from)", f.from)
+	}
+	cli.PrintLine(cmd.ErrOrStderr(), notice)
+}
+
+// period returns the part of a history that is searched. The end is unset if it is not known.
+func (f *explainFlags) period(log *trace.Log) (start, end trace.Time) {
+	start = log.First
+	if isBefore(start, f.from) {
+		start = f.from
+	}
+	end = log.Latest
+	if !end.Valid || isAfter(end, f.to) {
+		end = f.to
+	}
+	return start, end
+}
+
+// checkLog returns an error unless explain can read log, and the time flags suit its kind.
+func (f *explainFlags) checkLog(log *trace.Log) error {
+	if !log.IsHistory() && !log.IsPlain() {
+		return cli.Exitf(cli.ExitData, "%s:1: not a plain log or a history file", log.Name)
+	}
+	if !log.IsHistory() && (f.from.IsWall() || f.to.IsWall()) {
+		return cli.Exitf(cli.ExitUsage, "--at, --from and --to must be integers, because %s is a plain log", log.Name)
+	}
+	isInteger := func(t trace.Time) bool { return t.Valid && !t.IsWall() }
+	if log.IsHistory() && (isInteger(f.from) || isInteger(f.to)) {
+		return cli.Exitf(cli.ExitUsage,
+			"in a history, a time must look like 03:12, 2h or 2026-03-01T03:12:00Z")
+	}
+	return nil
+}
+
+// each calls emit for each event, without filtering. It fails if the log does not cover any of the
+// requested time.
+func (f *explainFlags) each(cmd *cobra.Command, log *trace.Log, emit func(*trace.Event) error) error {
+	beginsLater := func() bool { return log.First.Valid && f.to.IsWall() && isAfter(log.First, f.to) }
+	var emitErr error
+	isEmpty := true
+	err := log.Run(cmd.Context(), func(e *trace.Event) error {
+		isEmpty = false
+		if !beginsLater() {
+			emitErr = emit(e)
+		}
+		return emitErr
+	})
+	if emitErr != nil {
+		return emitErr
+	}
+	if err != nil {
+		return logError(cmd, err)
+	}
+
+	if log.IsHistory() && !log.First.Valid {
+		return cli.Exitf(cli.ExitFailed, "no member has a history that can be read; "+
+			"it has been deleted, or the servers run with --history=false")
+	}
+	if isEmpty && log.EndIsLost && !isAfter(log.Last, log.First) {
+		return cli.Exitf(cli.ExitData, "no history file for that time could be read")
+	}
+	endsEarlier := isBefore(log.Last, f.from)
+	mayBeIdle := f.from.Wall.Sub(log.Last.Wall) <= maxIdleTime && !f.from.Wall.After(time.Now())
+	switch {
+	case endsEarlier && !log.IsHistory():
+		return cli.Exitf(cli.ExitFailed, "%s ends at %s", log.Name, log.Last)
+	case endsEarlier && log.EndIsLost:
+		return cli.Exitf(cli.ExitFailed, "the state at %s is unknown, because the history cannot be read after %s",
+			f.from, log.Last)
+	case endsEarlier && mayBeIdle:
+		log.Warnings = append(log.Warnings,
+			fmt.Sprintf("nothing has been recorded since %s; the server was idle, down or not recording", log.Last))
+	case endsEarlier:
+		return cli.Exitf(cli.ExitFailed, "%s is after the history, which covers %s to %s",
+			f.from, log.First, log.Last)
+	case beginsLater():
+		return cli.Exitf(cli.ExitFailed, "%s is before the history, which begins at %s", f.to, log.First)
+	case f.from.IsWall() && isAfter(log.First, f.from) && !f.remote:
+		log.Warnings = append(log.Warnings, "the history begins at "+log.First.String())
+	}
+	if log.EndIsLost && !isAfter(log.Last, f.to) {
+		log.Warnings = append(log.Warnings, "the history cannot be read after "+log.Last.String())
+	} else if f.to.IsWall() && isBefore(log.Last, f.to) && !endsEarlier && !f.remote {
+		log.Warnings = append(log.Warnings, "the history ends at "+log.Last.String())
+	}
+	return nil
+}
+
+// precedesWindow reports whether e is over before --from.
+func (f *explainFlags) precedesWindow(e *trace.Event) bool {
+	if e.Kind == trace.Gap {
+		return isBefore(e.Expires, f.from)
+	}
+	return isBefore(e.At, f.from)
+}

@@ -1,0 +1,215 @@
+package trace
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/dustin/go-humanize/english"
+
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// This file describes the life of a request: how it is queued, granted or skipped, and how it or
+// its lease ends.
+
+// maxNamedHolders is the number of holders that a sentence about a queued request names.
+const maxNamedHolders = 3
+
+// queued describes a new request. If its position is 0, it is taken to be the last in the queue.
+func (t *tracer) queued(e *Event, position int) {
+	l := t.lock(e.Lock)
+	l.waiters[e.Client] = e
+	e.Kind = Queued
+	e.position = position
+	e.Text = fmt.Sprintf("%s queued at position %d%s",
+		escape.Quoted(e.Client), cmp.Or(position, len(l.waiters)), e.describeOptions())
+	if e.SetSize > 0 {
+		e.Text += fmt.Sprintf(" for one of its %d locks", e.SetSize)
+	}
+	l.noteSize(e)
+	switch {
+	case l.pool.IsPaused() && e.options.Limit > 0:
+		return // the request would wait even if all holders left
+	case len(l.holders) > 1:
+		e.Text += fmt.Sprintf("; held by %d clients", len(l.holders))
+		if t.zone != nil {
+			e.Text += ": " + l.describeHolders()
+		}
+	case l.hasMinHold:
+		e.Text += "; blocked by a minimum hold"
+	default:
+		for _, grant := range l.holders {
+			e.Text += "; held by " + describeOwner(grant.session)
+		}
+	}
+}
+
+// describeHolders names the oldest holders.
+func (l *lockState) describeHolders() string {
+	var oldest []*Event
+	for _, grant := range l.holders {
+		i, _ := slices.BinarySearchFunc(oldest, grant, func(a, b *Event) int { return cmp.Compare(a.Token, b.Token) })
+		oldest = slices.Insert(oldest, i, grant)
+		oldest = oldest[:min(len(oldest), maxNamedHolders)]
+	}
+	var names []string
+	for _, grant := range oldest {
+		names = append(names, describeClient(grant.session))
+	}
+	if more := len(l.holders) - len(names); more > 0 {
+		names = append(names, fmt.Sprintf("%d more", more))
+	}
+	return english.WordSeries(names, "and")
+}
+
+func (t *tracer) granted(e *Event, c *lease.ClientInfo) {
+	l := t.lock(e.Lock)
+	e.Kind = Granted
+	holder := escape.Quoted(e.Client)
+	info := &pb.SessionInfo{User: c.User, Metadata: c.Metadata}
+	if purpose := info.Purpose(); purpose != "" {
+		holder += " (" + escape.Message(purpose) + ")"
+	}
+	e.Text = fmt.Sprintf("granted to %s%s with token %d", holder, e.describeOptions(), e.Token)
+	if e.Expires.Valid {
+		e.Text += " until " + e.format(e.Expires)
+	}
+	request := l.waiters[e.Client]
+	if e.SetSize > 0 {
+		e.Text += t.describeSetGrant(e)
+	} else if request != nil {
+		e.Text += " after waiting " + e.since(request.At) + request.inheritance()
+	}
+	if request != nil {
+		e.Text += " (" + l.lastChange + ")"
+	}
+
+	delete(l.waiters, e.Client)
+	l.holders[e.Client] = e
+	l.setOwner(e.Token, c)
+	if e.Operation == 0 { // a repeated grant is older than any loss
+		return
+	}
+	for _, loss := range l.unreplaced {
+		loss.next = e
+	}
+	l.unreplaced = nil
+}
+
+// describeSetGrant returns the words that follow a grant to a set. Only the last grant has the
+// wait, unless the reader will not see that one.
+func (t *tracer) describeSetGrant(e *Event) string {
+	text := fmt.Sprintf(", the last of its %d locks", e.SetSize)
+	if e.Partial {
+		text = fmt.Sprintf(", one of its %d locks", e.SetSize)
+	}
+	if e.WaitStart.Valid && (!e.Partial || e.Lock == t.focus) {
+		text += ", after waiting " + e.since(e.WaitStart)
+	}
+	return text
+}
+
+func (t *tracer) ended(e *Event, change *lease.Event) {
+	l := t.lock(e.Lock)
+	start := l.holders[e.Client]
+	subject := fmt.Sprintf("token %d", e.Token)
+	switch {
+	case change.Cause == lease.CauseMoved:
+		e.Kind = Moved
+		subject = "the request"
+	case change.Type == lease.EventWithdrawn:
+		e.Kind = Withdrawn
+		e.revokedByUser = change.Cause == lease.CauseRevoked
+		start = l.waiters[e.Client]
+		subject = "the request"
+	case change.Cause == lease.CauseExpired, change.Cause == lease.CauseSessionExpired:
+		e.Kind = Expired
+	default:
+		e.Kind = Released
+	}
+	delete(l.holders, e.Client)
+	delete(l.waiters, e.Client)
+	l.lastChange = fmt.Sprintf("%s of %s %s", subject, escape.Quoted(e.Client), outcome(change))
+	if e.SetSize > 0 {
+		e.Text = fmt.Sprintf("%s after waiting %s for its %d locks", l.lastChange, e.since(e.WaitStart), e.SetSize)
+		return
+	}
+	// The start itself knows of outages that the server has forgotten since. The end still has the
+	// right length if a new leader's clock is behind.
+	began := t.time(change.Since)
+	mayBeInherited := e.Kind == Withdrawn && e.Latest != 0
+	note := ""
+	if start != nil && (t.zone == nil || mayBeInherited || start.At.Instant < began.Instant) {
+		began = start.At
+		note = start.inheritance()
+	}
+	e.Text = l.lastChange + " after " + e.since(began) + note
+}
+
+// skipped describes a request that was replaced by successor or, if that is nil, whose value is
+// done.
+func (t *tracer) skipped(e *Event, successor *lease.Successor) {
+	client := escape.Quoted(e.Client)
+	if successor == nil {
+		e.Kind = Skipped
+		e.Text = fmt.Sprintf("%s was skipped, already done for %s", client, escape.Terminal(e.Once))
+	} else {
+		e.Kind = Replaced
+		e.setSuccessor(successor)
+		owner := ", which the lock had recorded"
+		if successor.Client != nil {
+			owner = " of " + describeOwner(successor.Client)
+		}
+		e.Text = fmt.Sprintf("%s%s was replaced by version %d%s", client, e.describeOptions(), successor.Latest, owner)
+	}
+
+	l := t.lock(e.Lock)
+	request := l.waiters[e.Client]
+	if request != nil {
+		delete(l.waiters, e.Client)
+		l.lastChange = e.Text
+	}
+	switch {
+	case e.SetSize > 0 && e.WaitStart.Instant < e.At.Instant: // it may have waited elsewhere
+		e.Text += fmt.Sprintf(", after waiting %s for its %d locks", e.since(e.WaitStart), e.SetSize)
+	case request != nil:
+		e.Text += ", after waiting " + e.since(request.At) + request.inheritance()
+	}
+}
+
+// inheritance returns the words that must follow a wait that is measured from e. A snapshot has
+// only the time that a replacement has inherited, and not that of its own arrival (N13).
+func (e *Event) inheritance() string {
+	if e.Kind == Queued && e.Operation == 0 && e.Latest != 0 {
+		return ", counting any requests that it replaced"
+	}
+	return ""
+}
+
+// outcome returns a verb phrase for the cause of an event.
+func outcome(change *lease.Event) string {
+	switch change.Cause {
+	case lease.CauseExpired:
+		return "expired"
+	case lease.CauseSessionExpired:
+		return "expired with its session"
+	case lease.CauseSessionClosed:
+		return "ended with its session"
+	case lease.CauseMoved:
+		return "moved on"
+	case lease.CauseDeadlockVictim:
+		return "was lost in a deadlock"
+	case lease.CauseRevoked:
+		if change.Detail != nil && change.Detail.User != "" {
+			return "was revoked by " + escape.Quoted(change.Detail.User)
+		}
+		return "was revoked"
+	}
+	if change.Type == lease.EventWithdrawn {
+		return "was withdrawn"
+	}
+	return "was released"
+}

@@ -1,0 +1,64 @@
+package trace
+
+import (
+	"fmt"
+
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
+	"github.com/leasekeeper/lkactor/lockactor/lease"
+)
+
+// This file describes accepted and stale writes. A write names only its token, so the tracer
+// remembers who was granted each.
+
+// maxOwners is the number of recent tokens per lock whose owners are remembered.
+const maxOwners = 1000
+
+// setOwner remembers who was granted a token, unless it is 0.
+func (l *lockState) setOwner(token lease.Token, c *lease.ClientInfo) {
+	if token == 0 {
+		return
+	}
+	delete(l.owners, token-maxOwners)
+	delete(l.losses, token-maxOwners)
+	l.owners[token] = c
+}
+
+// wrote describes an accepted write or delete. The action must be safe to print.
+func (t *tracer) wrote(e *Event, action string) {
+	l := t.lock(e.Lock)
+	e.Kind = Wrote
+	e.setClient(l.owners[e.Token])
+	// MarkDone accepts an old token for a value that is already recorded, and writes nothing (N14).
+	isRepetition := e.Once != "" && l.lastWrite != nil && e.Token < l.lastWrite.Token
+	if !isRepetition {
+		l.lastWrite = e
+	}
+	e.Text = e.writer() + " " + action
+}
+
+// staleWrite describes a write that was rejected because the store had accepted a higher token.
+// accepted is that higher token. If it is zero, the token of the latest write is used.
+func (t *tracer) staleWrite(e *Event, key string, accepted lease.Token) {
+	l := t.lock(e.Lock)
+	reason := fmt.Sprintf("the store requires token %d or higher", accepted)
+	w := l.lastWrite
+	explainsRejection := w != nil && (accepted == 0 || w.Token == accepted)
+	if explainsRejection {
+		reason = fmt.Sprintf("%s wrote at %s (%s)", w.writer(), e.format(w.At), w.Position)
+		e.others = []*lease.ClientInfo{w.session}
+	}
+	e.Kind = StaleWrite
+	e.setClient(l.owners[e.Token])
+	action := "write to " + escape.Quoted(key)
+	if e.Once != "" {
+		action = "attempt to record " + escape.Terminal(e.Once) + " as done"
+	}
+	e.Text = fmt.Sprintf("stale %s with %s rejected: %s", action, e.writer(), reason)
+}
+
+func (e *Event) writer() string {
+	if e.Client == "" { // the store accepts tokens that were never granted (F2)
+		return fmt.Sprintf("token %d", e.Token)
+	}
+	return fmt.Sprintf("token %d of %s", e.Token, escape.Quoted(e.Client))
+}
