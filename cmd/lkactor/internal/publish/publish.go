@@ -33,6 +33,7 @@ func NewPublish() *cobra.Command {
 current in one atomic step, and print its location. DEST is a local path or
 s3://BUCKET/PREFIX. Readers find the current version with 'lkactor resolve'.
 
+Publishing to S3 is experimental, because it has only been tested against MinIO.
 S3 is configured by AWS_ENDPOINT_URL, AWS_REGION and AWS_CA_BUNDLE. Credentials
 come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, AWS_PROFILE or a role.
 
