@@ -163,7 +163,7 @@ func checkLeader(cluster *pb.ClusterStatus) error {
 			return nil
 		}
 		hint := "check for a firewall that blocks new connections"
-		if blamesDNS(m) {
+		if hasDNSFailure(m) {
 			hint = dnsHint
 		}
 		return cli.Exitf(cli.ExitUnavailable, "the leader %q is unreachable; unless it is replaced within seconds, %s",
@@ -175,7 +175,7 @@ func checkLeader(cluster *pb.ClusterStatus) error {
 		}
 	}
 	const noLeader = "no leader: a majority of the members must be running and connected"
-	if i := slices.IndexFunc(cluster.Members, blamesDNS); i >= 0 {
+	if i := slices.IndexFunc(cluster.Members, hasDNSFailure); i >= 0 {
 		return cli.Exitf(cli.ExitUnavailable, "%s; %q is unreachable: %s", noLeader, cluster.Members[i].Name, dnsHint)
 	}
 	return cli.Exitf(cli.ExitUnavailable, noLeader)
@@ -184,8 +184,9 @@ func checkLeader(cluster *pb.ClusterStatus) error {
 const dnsHint = "the lookup of its name is slow or has failed; check its spelling, the name servers, " +
 	"and that the member is running"
 
-// blamesDNS reports whether a member is unreachable, and the lookup of its name was slow or failed.
-func blamesDNS(m *pb.Member) bool { return cli.BlamesDNS(m.Error) }
+// hasDNSFailure reports whether a member is unreachable, and the lookup of its name was slow or has
+// failed.
+func hasDNSFailure(m *pb.Member) bool { return cli.IsDNSFailure(m.Error) }
 
 // checkRedundancy returns an error that says what to do about each server that takes no part in
 // the cluster, or nil if there is none.
@@ -193,7 +194,7 @@ func checkRedundancy(cluster *pb.ClusterStatus) error {
 	var faults []string
 	for _, m := range cluster.Members {
 		switch {
-		case blamesDNS(m):
+		case hasDNSFailure(m):
 			faults = append(faults, fmt.Sprintf("%q is unreachable: %s, or if it is gone for good, run %s",
 				m.Name, dnsHint, memberCommand("replace", m)))
 		case m.Error != "":

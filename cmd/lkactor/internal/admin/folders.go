@@ -16,6 +16,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/certs"
 	"github.com/leasekeeper/lkactor/actors/server/authfile"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 )
 
@@ -293,7 +294,7 @@ func shellQuote(text string) string {
 	if shellWord().MatchString(text) {
 		return text
 	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+	return cli.ShellQuote(text)
 }
 
 // readIfExists is like os.ReadFile, but returns nil for a missing file.

@@ -53,7 +53,7 @@ func TestStatusFailsWithoutRedundancy(t *testing.T) {
 	}
 }
 
-func TestStatusBlamesTheDNS(t *testing.T) {
+func TestStatusNamesADNSFailure(t *testing.T) {
 	for _, cause := range []string{"DNS is slow: no answer for a after 2s", "DNS failed: lookup a: no such host"} {
 		members := []*pb.Member{{Name: "a", Error: "connecting to a:1: " + cause}, {Name: "b", Voter: true}}
 		for _, err := range []error{

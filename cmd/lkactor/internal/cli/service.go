@@ -68,15 +68,15 @@ func unavailableError(err error) error {
 	switch text := err.Error(); {
 	case strings.Contains(text, " via proxy "):
 		hint = "Check HTTPS_PROXY and NO_PROXY, and that the proxy can connect to the members."
-	case BlamesDNS(text):
+	case IsDNSFailure(text):
 		hint = "Check the spelling of that name in --server or the member list, the name servers, " +
 			"and that a majority of the members is running."
 	}
 	return Exitf(ExitUnavailable, "the lock service is unavailable: %w\n%s", err, hint)
 }
 
-// BlamesDNS reports whether an error message says that a lookup was slow or has failed.
-func BlamesDNS(message string) bool {
+// IsDNSFailure reports whether an error message says that a lookup was slow or has failed.
+func IsDNSFailure(message string) bool {
 	return strings.Contains(message, "DNS is slow") || strings.Contains(message, "DNS failed")
 }
 

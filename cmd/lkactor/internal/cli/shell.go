@@ -8,8 +8,13 @@ import (
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 )
 
+// This file formats commands that a user can paste into a shell.
+
 // plainWord matches the names that need no quotes in a shell.
 var plainWord = regexp.MustCompile(`^[\w./:@+-]+$`)
+
+// ShellQuote quotes s for a POSIX shell. Only the single quote is special between single quotes.
+func ShellQuote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 
 // ShellWord quotes a name for a shell. A name that is unsafe to print becomes a variable, which the
 // user must set.
@@ -20,7 +25,7 @@ func ShellWord(name, variable string) string {
 	case strings.ContainsFunc(name, escape.Hidden):
 		return `"${` + variable + `:?}"`
 	}
-	return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
+	return ShellQuote(name)
 }
 
 // RevokeCommand returns the shell command that revokes exactly one lease or minimum hold.

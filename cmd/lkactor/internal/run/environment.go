@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -119,14 +120,14 @@ func (p parents) shellScript(session string, own []Lease) (string, error) {
 	seen := os.Getenv(sessions.name)
 	fmt.Fprintf(&script, "case ${%s:-} in\n", sessions.name)
 	fmt.Fprintf(&script, "''|%s|%s)\n%s\n%s\n;;\n",
-		shellQuote(seen), shellQuote(sessions.value), list.command(), sessions.command())
+		cli.ShellQuote(seen), cli.ShellQuote(sessions.value), list.command(), sessions.command())
 	// The shell has sourced this output before, so its lists are complete.
 	fmt.Fprintf(&script, "*%s*) %s ;;\n", session, unset)
 	// Join the two JSON arrays, without the brackets between them.
 	fmt.Fprintf(&script, "*)\n%s\n", unset)
 	fmt.Fprintf(&script, "%s=${%[1]s:+,${%[1]s#?}}\n", list.name)
-	fmt.Fprintf(&script, `export %s=%s"${%[1]s:-]}"`+"\n", list.name, shellQuote(strings.TrimSuffix(list.value, "]")))
-	fmt.Fprintf(&script, `export %s=%s" $%[1]s"`+"\n;;\nesac\n", sessions.name, shellQuote(sessions.value))
+	fmt.Fprintf(&script, `export %s=%s"${%[1]s:-]}"`+"\n", list.name, cli.ShellQuote(strings.TrimSuffix(list.value, "]")))
+	fmt.Fprintf(&script, `export %s=%s" $%[1]s"`+"\n;;\nesac\n", sessions.name, cli.ShellQuote(sessions.value))
 	return script.String(), nil
 }
 
@@ -135,8 +136,5 @@ func (v variable) command() string {
 	if v.value == "" {
 		return "unset " + v.name
 	}
-	return "export " + v.name + "=" + shellQuote(v.value)
+	return "export " + v.name + "=" + cli.ShellQuote(v.value)
 }
-
-// shellQuote quotes s for a POSIX shell. Only the single quote is special between single quotes.
-func shellQuote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }

@@ -26,8 +26,8 @@ func (f *lockFlags) withLocks(
 	// Once the work has begun, a signal is for the command, and must not look like a lost lease.
 	jobCtx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer cancel(nil)
-	cutLoose := context.AfterFunc(waitCtx, func() { cancel(context.Cause(waitCtx)) })
-	defer cutLoose()
+	stopFollowingWait := context.AfterFunc(waitCtx, func() { cancel(context.Cause(waitCtx)) })
+	defer stopFollowingWait()
 
 	checkTTL := sync.OnceFunc(func() { f.warnIfTooFar(c, stderr) })
 	printer := waitPrinter{stderr: stderr, start: time.Now(), sizes: make(map[string]string)}
@@ -48,7 +48,7 @@ func (f *lockFlags) withLocks(
 	job := client.Job{Name: f.name, Locks: f.claims(onWait), TTL: ttl, Metadata: f.metadata, OnQuota: onQuota}
 	result, err := c.Run(jobCtx, job, func(_ context.Context, g *client.Group) error {
 		held := &heldLocks{group: g, locks: f.locks, ttl: ttl, clock: guard.NewConverter(ttl)}
-		if !cutLoose() {
+		if !stopFollowingWait() {
 			held.abandon()
 			return context.Cause(waitCtx)
 		}

@@ -42,7 +42,7 @@ func shellWord(s string) string {
 	if plainWord.MatchString(s) {
 		return s
 	}
-	return shellQuote(s)
+	return cli.ShellQuote(s)
 }
 
 // lockRequests is the list of a job's locks, in name order.
