@@ -224,7 +224,8 @@ func (s *setup) stepsAfterUpdate(previous []member, addsName bool) string {
 	lines := []string{"Wrote new certificates to " + s.dir + ". Copy each member's *.pem and *.key to its machine."}
 	switch {
 	case len(previous) > 1 && len(s.members) == 1:
-		// Without a list, a member that has lost its disk would not notice the others.
+		// The new settings have no member list. Without one, a member that has lost its disk would
+		// not notice the others.
 		lines = append(lines, "Copy "+memberEnvFile+" too, but only after the other members have been removed.")
 	case !slices.Equal(previous, s.members):
 		lines = append(lines, "The list has changed, so copy "+memberEnvFile+" too, and a new member's whole folder.")
@@ -247,7 +248,7 @@ func (s *setup) stepsAfterUpdate(previous []member, addsName bool) string {
 		additions = append(additions, fmt.Sprintf("  lkactor cluster %s %s %s", action, m.name, address))
 	}
 	if len(previous) == 1 && len(s.members) > 1 {
-		// With the full list, it serves nothing until the others have answered.
+		// Once the old member has the full list, it serves nothing until the others have answered.
 		lines = append(lines, "Restart "+previous[0].name+" only once they are running, so that it accepts them.")
 	}
 

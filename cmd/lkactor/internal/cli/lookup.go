@@ -10,6 +10,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file has the queries that take several requests, or that accept a name in place of an ID.
+
 // ListLocks returns the locks that start with prefix and are in use or have a size, each with as
 // many holders and waiters as the service reports for a single lock.
 func ListLocks(ctx context.Context, c *client.Client, prefix string, onlyContended bool) ([]*pb.Lock, error) {

@@ -12,6 +12,9 @@ import (
 	"github.com/leasekeeper/lkactor/actors/durable"
 )
 
+// This file has the flags and errors that serve shares with the commands that work on its data
+// directory.
+
 // MemberFlags holds the flags that serve and restore share.
 type MemberFlags struct {
 	Dir string

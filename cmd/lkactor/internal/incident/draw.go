@@ -14,8 +14,8 @@ import (
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
 )
 
-// writeTimeline draws the selected events as HTML or SVG. It also passes the chart the events before
-// --from, because a lease that began earlier can reach into the period.
+// writeTimeline draws the selected events as HTML or SVG. It also passes the chart the events
+// before --from, because a lease that began earlier can reach into the period.
 func (f *explainFlags) writeTimeline(cmd *cobra.Command, log *trace.Log, w io.Writer) error {
 	chart := timeline.Chart{Title: cmp.Or(f.title, filepath.Base(log.Name)), Moves: f.moves}
 	write := chart.WriteHTML

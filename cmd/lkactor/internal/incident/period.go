@@ -13,7 +13,8 @@ import (
 // This file determines the period that explain reads, and reports where the log does not cover it.
 
 const (
-	// maxIdleTime is the longest time for which a running server records nothing (E2).
+	// maxIdleTime is the longest time for which a running server records nothing, because even an
+	// idle leader logs the wall-clock time every hour (E2).
 	maxIdleTime = time.Hour
 	// defaultPeriod is how much of a service's history is read without --from or --at.
 	defaultPeriod = 24 * time.Hour

@@ -20,7 +20,8 @@ type blocker struct {
 	holder  *pb.Holder  // nil unless it is a holder
 	minHold *pb.MinHold // nil unless it is a minimum hold
 
-	// lowered is the lock if the waiter is held back by its size more than by this holder, or nil.
+	// lowered is set to the pool if its size is to be reported instead of this holder; see
+	// noteLowerSize.
 	lowered *pb.Lock
 
 	root *pb.GetStatsResponse_Blocker // set only in the list of root blockers
@@ -31,7 +32,7 @@ func pauseOf(lock string) *blocker { return &blocker{lock: lock, size: new(uint3
 // isPause reports whether b, which may be nil, is a pause.
 func (b *blocker) isPause() bool { return b != nil && b.holder == nil && b.minHold == nil }
 
-// needsResize reports whether the remedy for b, which may be nil, is to change the size of its pool.
+// needsResize reports whether the remedy for b, which may be nil, is to resize its pool.
 func (b *blocker) needsResize() bool { return b.isPause() || b != nil && b.lowered != nil }
 
 // noteLowerSize records whether b holds a slot of a full pool whose size is below the limit that w

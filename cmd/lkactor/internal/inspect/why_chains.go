@@ -117,7 +117,9 @@ func (t *waitTree) addLock(ctx context.Context, name string, depth int) error {
 	return nil
 }
 
-// addCircular says why the tree ends at a holder that is waiting (N11).
+// addCircular says why the tree ends at a holder that is waiting. The holder of a semaphore's slot
+// can wait, directly or through others, for that semaphore's own queue. That is no deadlock while
+// another holder can free a slot (N11), but following it would lead in a circle.
 func (t *waitTree) addCircular(h *pb.Holder, depth int) {
 	t.line(depth, "%s is itself waiting behind this queue, so the queue depends on the other holders",
 		cli.SessionLabel(h.Session))

@@ -70,8 +70,9 @@ func (t *waitTree) notePaused(lock string) {
 }
 
 // notePauseAsBlocker records the pause of lock as the root blocker if w would go on waiting after
-// all the holders had left. That is so if w wants a slot, or is queued behind a request that does
-// (N16). Call it before following the holders, because the first root blocker counts.
+// all the holders had left. That is so if w wants a slot, or is queued behind a request that does,
+// because no request overtakes a paused one (N16). Call it before following the holders, because
+// the first root blocker counts.
 func (t *waitTree) notePauseAsBlocker(lock *pb.Lock, w *pb.Waiter) {
 	wantsSlotFirst := func(other *pb.Waiter) bool { return other.Limit > 0 && other.Position < w.Position }
 	if cli.IsPause(lock.Size) && (w.Limit > 0 || slices.ContainsFunc(lock.Waiters, wantsSlotFirst)) {

@@ -63,7 +63,8 @@ func (t *waitTree) addRequests(ctx context.Context) error {
 	return nil
 }
 
-// addRequestedLocks lists the locks of a set (N15).
+// addRequestedLocks lists the locks of a request that names several (N15). The busy ones come
+// first, because they are what the job is waiting for and a long list is cut off.
 func (t *waitTree) addRequestedLocks(s *pb.Session) {
 	var totals, lines []string
 	for _, group := range requestedStates {

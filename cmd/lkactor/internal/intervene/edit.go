@@ -14,14 +14,16 @@ import (
 // unusedKey never has a value, so deleting it only raises the store's highest accepted token.
 const unusedKey = "lkactor.fence"
 
-// An edit is a change to one of a lock's records (N13, N14), and what to print about it.
+// An edit is a change to one of a lock's records, and what to print about it. The records are the
+// last version of --latest (N13) and the finished values of --once (N14), which are keys in the
+// lock's fenced store.
 type edit struct {
 	record  string // the new one, or empty to delete it
 	fields  cli.Fields
 	message string
 }
 
-// An editRequest is what an editor decides on.
+// An editRequest is the input of an editor.
 type editRequest struct {
 	lock    string
 	args    []string // those after the lock
@@ -29,7 +31,7 @@ type editRequest struct {
 	current string   // the record under the lock
 }
 
-// An editor decides on an edit.
+// An editor returns the edit that a subcommand wants to make. It runs while the lock is held.
 type editor func(editRequest) (edit, error)
 
 // editCommand makes cmd edit the record with the given key, under the lock that its first argument

@@ -120,7 +120,7 @@ func (a *acquireFlags) acquireAndDetach(ctx context.Context, stdout, stderr io.W
 		return err
 	}
 	// The session has a short TTL until the output is written. If this process is killed before
-	// that, nobody knows the session's ID, so only its expiry can pass the locks on.
+	// that, no other process knows the session's ID, so only its expiry can pass the locks on.
 	result, err := a.withLocks(ctx, c, min(a.ttl, request.DefaultSessionTTL), stderr, func(held *heldLocks) error {
 		if err := a.handOver(ctx, c, parents, held, stdout); err != nil {
 			held.abandon()
@@ -158,7 +158,8 @@ func (a *acquireFlags) checkQuota(ctx context.Context, c *client.Client) error {
 	return nil
 }
 
-// handOver prints the session and its leases, and only then raises the TTL to --ttl (N2).
+// handOver prints the session and its leases, and only then raises the TTL to --ttl. If this
+// process is killed before the user has the session's ID, the locks therefore expire soon.
 func (a *acquireFlags) handOver(
 	ctx context.Context, c *client.Client, p parents, held *heldLocks, stdout io.Writer,
 ) error {

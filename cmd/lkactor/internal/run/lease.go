@@ -29,7 +29,8 @@ type Lease struct {
 	File string `json:"file,omitempty"`
 }
 
-// Scope returns the fencing scope of the lease (P3, N11).
+// Scope returns the name under which a store must compare the lease's token (P3). Each slot of a
+// semaphore has its own, because holders of different slots must not fence each other out (N11).
 func (l Lease) Scope() string {
 	if l.Slot != nil {
 		return fmt.Sprintf("%s#%d", l.Lock, *l.Slot)

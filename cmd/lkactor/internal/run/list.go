@@ -12,8 +12,8 @@ import (
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 )
 
-// maxListBytes is the size above which a job's leases go into a file. Linux starts no program with a
-// variable of 128 KiB, and a shell may join several lists.
+// maxListBytes is the size above which a job's leases go into a file. Linux starts no program with
+// a variable of 128 KiB, and a shell may join several lists.
 const maxListBytes = 32 << 10
 
 func listVariable(entries []Lease) variable {
@@ -24,12 +24,15 @@ func listVariable(entries []Lease) variable {
 // listWith returns the variable that lists a job's own leases, of which there is at least one, and
 // those of its parents. It may write a file, which the caller must remove with removeLeaseFile.
 func (p parents) listWith(session string, own []Lease) (variable, error) {
-	// A parent's file is not copied, because it may have to outlive this job's, or the reverse.
+	// Prefer a variable that has every lease. If that is too long, refer to the parents' files as
+	// they do, instead of including their contents.
 	for _, entries := range [][]Lease{p.leasesWith(own), slices.Concat(own, p.entries)} {
 		if list := listVariable(entries); len(list.value) <= maxListBytes {
 			return list, nil
 		}
 	}
+	// The file gets only this job's leases, and the parents keep their own entries. Each file is
+	// removed with its session, and the sessions can end in any order.
 	path, err := writeLeaseFile(session, listVariable(own).value)
 	if err != nil {
 		return variable{}, cli.Exitf(cli.ExitConfig, "cannot write the list of %d leases to a file: %w\n"+

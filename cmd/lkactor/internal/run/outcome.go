@@ -29,7 +29,8 @@ func (h *heldLocks) conclude(skip *skipFlags, result guard.Result) error {
 		return cli.Exitf(cli.ExitInterrupted, "the work succeeded, but %q %w, so it may be repeated: "+
 			"it had been told to stop, and may be incomplete", skip.once, client.ErrNotRecorded)
 	case h.gaveUp:
-		// The client takes the lease for lost, but the command ended before the guard had to stop it.
+		// The client considers the lease lost and would record nothing, but the command succeeded
+		// before the guard had to stop it.
 		return h.group.Lease(skip.lock).MarkDone()
 	}
 	return nil

@@ -46,7 +46,8 @@ The exit code is that of the command, or 64 if the job does not have the lock.`,
 			if err := cmd.Context().Err(); err != nil {
 				return cli.ServiceError(err)
 			}
-			// With the session, a command that was written for one lock would release them all.
+			// Unset LKACTOR_SESSION. Otherwise a command that was written for one lock would release
+			// all the locks of the session with 'lkactor release'.
 			selected := []Lease{l}
 			variables := append(singleLockVariables(selected), listVariable(selected), variable{name: sessionVariable})
 			failure := guard.Exec(args, environmentWith(variables))

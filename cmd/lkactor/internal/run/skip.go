@@ -62,7 +62,8 @@ func (s *skipFlags) complete(flags *pflag.FlagSet, job *lockFlags) error {
 		return cli.Exitf(cli.ExitUsage, "--once %w", err)
 	}
 	if strings.HasPrefix(s.once, "-") {
-		// Otherwise a job without a value would record the next word, and never run again.
+		// The value is probably missing, and the parser has taken the next flag for it. The job
+		// would record that flag as done, and never run again.
 		return cli.Exitf(cli.ExitUsage, `--once requires a value, such as "$(date +%%F)", but %q follows it`, s.once)
 	}
 	if s.latest != 0 && (job.neverWaits() || job.maxQueue > 0) {

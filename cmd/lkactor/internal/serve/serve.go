@@ -97,7 +97,8 @@ func (s *serveFlags) run(ctx context.Context, stdout io.Writer, log *serverLog) 
 
 	serverConfig := server.Config{Logger: logger}
 	if s.authFile == "" {
-		// No usual limit covers the engine's quota of a million sessions.
+		// Check against a user's default quota. The engine's own quota of a million sessions exceeds
+		// every usual limit of open files, so it would always cause a warning.
 		warnIfFewFiles(logger, access.UserQuota())
 	} else {
 		users, err := watchFiles(files, "--auth-file", func(contents [][]byte) (*authfile.File, error) {

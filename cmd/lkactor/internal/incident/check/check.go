@@ -240,7 +240,8 @@ func parseResult(text, client string) result {
 	return r
 }
 
-// decode returns a JSON value in a form that can be compared. Numbers keep their text (O9).
+// decode returns a JSON value in a form that can be compared. Numbers keep their text, because an
+// integer must have no fraction or exponent and may be too large for a float64 (O9).
 func decode(text string) (value any) {
 	d := json.NewDecoder(strings.NewReader(text))
 	d.UseNumber()

@@ -7,7 +7,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
-// A clockCheck finds the first operation in a log that has a timestamp in the past (O11).
+// A clockCheck finds the first operation in a log that has a timestamp in the past. The engine
+// treats such a timestamp as the current time (O11), so the results would be surprising
+// without a warning.
 type clockCheck struct {
 	count   int64 // operations observed
 	started bool  // latest is valid

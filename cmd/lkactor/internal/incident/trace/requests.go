@@ -180,8 +180,9 @@ func (t *tracer) skipped(e *Event, successor *lease.Successor) {
 	}
 }
 
-// inheritance returns the words that must follow a wait that is measured from e. A snapshot has
-// only the time that a replacement has inherited, and not that of its own arrival (N13).
+// inheritance returns the words that must follow a wait that is measured from e. A request with a
+// version inherits the arrival time of the request that it replaces (N13). A snapshot has only that
+// time, so the wait may look longer than it was.
 func (e *Event) inheritance() string {
 	if e.Kind == Queued && e.Operation == 0 && e.Latest != 0 {
 		return ", counting any requests that it replaced"

@@ -82,8 +82,9 @@ func (s *State) Add(e *Event) {
 	}
 }
 
-// enqueue puts a request at its position. A replacement (N13) and a set (N15) can join a queue in
-// the middle.
+// enqueue puts a request at its position. That need not be the end: a higher version takes the
+// place of the request that it replaces (N13), and a request for several locks that comes from
+// another queue is placed by its original arrival (N15).
 func (s *State) enqueue(c *Claim) {
 	queue := s.queues[c.Lock]
 	i := len(queue)

@@ -64,8 +64,9 @@ func (s *Summary) Add(e *Event) {
 	}
 }
 
-// isSameDeadlock reports whether two victims are those of one deadlock. One command can give turns
-// to several sets, each of which can close a deadlock (N15).
+// isSameDeadlock reports whether two victims are those of one deadlock. The position does not
+// settle that: one command can let several requests for sets of locks move to other queues, and
+// each of them can close a deadlock of its own (N15).
 func isSameDeadlock(a, b *Event) bool {
 	return a.Position == b.Position && (a.closedBy == b.closedBy || a.hiddenDeadlock || b.hiddenDeadlock)
 }

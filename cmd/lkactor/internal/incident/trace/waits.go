@@ -16,8 +16,9 @@ import (
 const maxRankedLocks = 10
 
 // Waits adds up the time that requests have spent in each lock's queue. A wait counts however it
-// ends, and also if it has not ended. A set counts at each lock for the time in that queue, and as
-// one wait however often it returns (N15). The zero value is ready to use.
+// ends, and also if it has not ended. A request for a set of locks moves between their queues
+// (N15). It counts at each lock for the time in that queue, and as one wait however often it
+// returns. The zero value is ready to use.
 type Waits struct {
 	// From is the start of the period of interest, or unset. Earlier waiting does not count.
 	From Time

@@ -24,7 +24,7 @@ type termination struct {
 	waiting map[int]int
 }
 
-// terminate sends SIGTERM to each process whose turn has come. The first call starts the
+// terminate sends SIGTERM to each process that is due for it. The first call starts the
 // termination, and the caller must repeat the call until the job has ended or killAt has come.
 func (g *guard) terminate(now, killAt time.Duration) {
 	if g.termination != nil {
