@@ -76,7 +76,9 @@ func TestRecipesPage(t *testing.T) {
 	t.Run("drain fails without its pause", func(t *testing.T) {
 		sh := withJob(t, "")
 		job := sh.holder("--semaphore db/pool=4")
-		drain := func(interference string) string { return strings.Replace(script("db/pool 0"), "sleep 1", interference, 1) }
+		drain := func(interference string) string {
+			return strings.Replace(script("db/pool 0"), "sleep 1", interference, 1)
+		}
 		sh.run(drain("lkactor pool unset db/pool"), 1, "no longer paused")
 		sh.run(drain("lkactor() { return 69; }"), 69, "")
 		job.finish(0, "")
