@@ -48,7 +48,7 @@ events are printed only with --moves or --json.`,
 		}
 		cli.PrintLine(cmd.ErrOrStderr(), fmt.Sprintf("Watching for events after revision %d.", *after))
 
-		req := &pb.WatchRequest{AfterRevision: after, Prefix: prefixArgument(args), SessionId: *session}
+		req := &pb.WatchRequest{AfterRevision: after, Prefix: cli.PrefixArgument(args), SessionId: *session}
 		var detector moveDetector
 		for e, err := range c.Watch(ctx, req) {
 			rejection, _ := errors.AsType[*pb.Error](err)
@@ -74,7 +74,8 @@ events are printed only with --moves or --json.`,
 	return cmd
 }
 
-// A moveDetector recognizes the two events of a move in a stream (N15).
+// A moveDetector recognizes moves in a stream of events. A job that waits for several locks is in
+// one queue at a time, and a move to the next appears as a withdrawal and a new request (N15).
 type moveDetector struct {
 	left *pb.Event // the withdrawal of the latest move
 }
@@ -104,7 +105,7 @@ func formatEvent(e *pb.Event) string {
 	add(e.Session != nil, "session", cli.HolderLabel(e.Session))
 	add(e.Mode == pb.Mode_MODE_SHARED, "mode", cli.EnumName(e.Mode))
 	add(e.Slot != nil, "slot", e.GetSlot())
-	add(e.Size != nil, "size", sizeCell(e.Size))
+	add(e.Size != nil, "size", cli.SizeCell(e.Size))
 	add(e.Token != 0, "token", e.Token)
 	add(e.SetSize != 0, "locks", e.SetSize)
 	add(e.Partial, "partial", true)

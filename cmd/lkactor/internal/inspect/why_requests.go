@@ -26,11 +26,11 @@ var requestedStates = []struct {
 }
 
 // addRequests adds what the waiting sessions have asked for, and how to stop them unless they wait
-// for the end of a pause. Without --all, it does that only for the first.
+// for an admin to resize a pool. Without --all, it does that only for the first.
 func (t *waitTree) addRequests(ctx context.Context) error {
 	for i, id := range t.waiting {
 		s, err := t.client.GetSession(ctx, id) // a list of sessions lacks their requests
-		if err != nil && !isGone(err) {
+		if err != nil && !cli.IsGone(err) {
 			return err
 		}
 		if s.GetWaitingFor() == "" {
@@ -44,15 +44,15 @@ func (t *waitTree) addRequests(ctx context.Context) error {
 				t.blocker = pauseOf(pool)
 			}
 		}
-		if s.RequestedCount > 1 || !t.blocker.isPause() {
+		if s.RequestedCount > 1 || !t.blocker.needsResize() {
 			t.print(0, "")
 		}
 		if s.RequestedCount > 1 {
 			t.addRequestedLocks(s)
 		}
-		if !t.blocker.isPause() {
+		if !t.blocker.needsResize() {
 			t.print(0, "to stop the waiting job %s: lkactor revoke --session %s",
-				cli.SessionLabel(s.Info), shellWord(id, "SESSION"))
+				cli.SessionLabel(s.Info), cli.ShellWord(id, "SESSION"))
 		}
 
 		if rest := len(t.waiting) - i - 1; !t.all && rest > 0 {
@@ -63,7 +63,8 @@ func (t *waitTree) addRequests(ctx context.Context) error {
 	return nil
 }
 
-// addRequestedLocks lists the locks of a set (N15).
+// addRequestedLocks lists the locks of a request that names several (N15). The busy ones come
+// first, because they are what the job is waiting for and a long list is cut off.
 func (t *waitTree) addRequestedLocks(s *pb.Session) {
 	var totals, lines []string
 	for _, group := range requestedStates {
