@@ -232,6 +232,32 @@ func TestDocsContainNoGoExceptExamples(t *testing.T) {
 	}
 }
 
+func TestReadmeMapsTheTopLevel(t *testing.T) {
+	text := read(t, "README.md")
+	for folder := range layers {
+		if !strings.Contains(text, "\n| ["+folder) {
+			t.Errorf("the README's table of folders lacks %s", folder)
+		}
+	}
+}
+
+func TestOnlyTestsUseTheTestSupport(t *testing.T) {
+	out, err := exec.Command("go", "list", "-deps", "../cmd/lkactor").Output()
+	if err != nil || strings.Contains(string(out), "/testutil/") {
+		t.Errorf("the program must link nothing in actors/testutil, got error %v and:\n%s", err, out)
+	}
+}
+
+// The steps of the protocol are on a page that a reader of the code does not have open.
+func TestCommentsCiteNoSteps(t *testing.T) {
+	step := regexp.MustCompile(`\(steps? \d`)
+	for _, name := range slices.Concat(filesIn(t, ".", ".go"), filesIn(t, ".", ".py")) {
+		if citation := step.FindString(read(t, name)); citation != "" {
+			t.Errorf("%s has %q; give the reason instead", name, citation)
+		}
+	}
+}
+
 func TestContributingListsThePackages(t *testing.T) {
 	text := read(t, contributing)
 	for _, s := range sources(t) {

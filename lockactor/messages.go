@@ -179,8 +179,8 @@ type Summary struct {
 	ValueBytes int  // the total length of the keys and values
 	MinHold    bool // an ended lease blocks the lock (N10)
 
-	// Limit is the limit that the lock's jobs name: that of the last request that was granted a slot
-	// or, before any was, of the first that was queued for one. A stray request that gives up
+	// Limit is the limit that the lock's jobs ask for: that of the last request that was granted a
+	// slot or, before any was, of the first that was queued for one. A stray request that gives up
 	// therefore does not change it. It affects no grant. It outlasts the request, so that an operator
 	// can be told whether an idle lock is a pool, and whether a size exceeds what its jobs expect.
 	Limit uint32

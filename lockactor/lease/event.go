@@ -70,7 +70,7 @@ type Event struct {
 
 	// Entry is the lease or request after the change. An event about a client sets only Client
 	// (and Lock, for a deadlock). A rejected write sets only Lock and Token. An event about a size
-	// sets Lock, and Limit to the limit that the lock's jobs name.
+	// sets Lock, and Limit to the limit that the lock's jobs ask for.
 	Entry
 
 	Waited Duration     // for EventGranted and EventWithdrawn: the wait so far, in all queues
@@ -83,7 +83,7 @@ func (e *Event) IsExpiry() bool {
 }
 
 // ResizeEvent returns the event by which a user gives a lock a size, or removes it if size is nil.
-// The limit is the one that the lock's jobs name.
+// The limit is the one that the lock's jobs ask for.
 func ResizeEvent(at Instant, lock string, limit uint32, size *Size, user string) Event {
 	e := Event{
 		Type:   EventSizeSet,

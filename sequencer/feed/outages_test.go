@@ -132,7 +132,7 @@ func TestA6_ExpiryIsAttributedToTheRightParty(t *testing.T) {
 			}
 			expiry := n.problems(nil)[0]
 			if got := expiry.Outage.AsDuration(); got != seconds(test.downtime) {
-				t.Errorf("ListProblems blames an outage of %v, want %v s", got, test.downtime)
+				t.Errorf("ListProblems reports an outage of %v, want %v s", got, test.downtime)
 			}
 			if len(n.feed.tracker.silences) > 0 {
 				t.Error("the silences of the ended session are retained")

@@ -1137,7 +1137,7 @@ type Lock struct {
 	MinHold     *MinHold  `protobuf:"bytes,6,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
 	// The last token issued, or the token floor if the lock has no record (E4).
 	LastToken int64 `protobuf:"varint,7,opt,name=last_token,json=lastToken,proto3" json:"last_token,omitempty"`
-	// The limit that the lock's jobs name: that of the last request that was granted a slot or,
+	// The limit that the lock's jobs ask for: that of the last request that was granted a slot or,
 	// before any was, of the first that was queued for one (N11). It outlasts that request, and is 0
 	// if there was none.
 	Limit uint32 `protobuf:"varint,8,opt,name=limit,proto3" json:"limit,omitempty"`
@@ -1579,7 +1579,7 @@ type Event struct {
 	CycleSize  uint32         `protobuf:"varint,27,opt,name=cycle_size,json=cycleSize,proto3" json:"cycle_size,omitempty"`
 	Deadlocked []*SessionInfo `protobuf:"bytes,28,rep,name=deadlocked,proto3" json:"deadlocked,omitempty"`
 	// The limit that a request names, or under which a lease was granted (N11, N16). For SIZE_SET and
-	// SIZE_REMOVED: the limit that the lock's jobs name, as in Lock.
+	// SIZE_REMOVED: the limit that the lock's jobs ask for, as in Lock.
 	Limit uint32 `protobuf:"varint,29,opt,name=limit,proto3" json:"limit,omitempty"`
 	// For a gap: the number of commands in it, if that is known.
 	MissingCommands uint64 `protobuf:"varint,30,opt,name=missing_commands,json=missingCommands,proto3" json:"missing_commands,omitempty"`

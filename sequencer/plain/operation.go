@@ -75,7 +75,8 @@ type Repetition struct {
 	Template Operation
 }
 
-// Fits reports whether the last run of a repeat that starts at now is within [lease.MaxMagnitude] (R3).
+// Fits reports whether the last run of a repeat that starts at now is within [lease.MaxMagnitude]
+// (R3).
 func (r *Repetition) Fits(now lease.Instant) bool {
 	if r.Count < 2 {
 		return true

@@ -84,7 +84,7 @@ func TestQueryPaysForItsSearchOfTheGraph(t *testing.T) {
 	}
 }
 
-// A pool whose jobs name the limit 1 has circular holders once its size is higher, or 0.
+// A pool whose jobs ask for the limit 1 has circular holders once its size is higher, or 0.
 func TestN16_SizeDecidesWhetherHoldersCanBeCircular(t *testing.T) {
 	f := machinetest.NewFleet(t)
 	f.Resize("pool", 2)

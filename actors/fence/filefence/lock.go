@@ -15,8 +15,8 @@ import (
 	"github.com/leasekeeper/lkactor/actors/fence"
 )
 
-// supportedSystems have flock(2). Package flock emulates it elsewhere, but Windows lacks the durable
-// renames that publishing also needs, and the others are untested.
+// supportedSystems have flock(2). Package flock emulates it elsewhere, but Windows lacks the
+// durable renames that publishing also needs, and the others are untested.
 var supportedSystems = []string{"android", "darwin", "dragonfly", "freebsd", "ios", "linux", "netbsd", "openbsd"}
 
 // Bounds of the polling interval for a lock file. The lock is polled because a blocking flock

@@ -67,7 +67,7 @@ type AdminServiceClient interface {
 	Revoke(context.Context, *pb.RevokeRequest) (*pb.RevokeResponse, error)
 	// RevokeSession cancels a session's queued request and revokes all its leases (N9).
 	RevokeSession(context.Context, *pb.RevokeSessionRequest) (*pb.RevokeSessionResponse, error)
-	// Resize stores or removes the size of a pool, which replaces the limit that its jobs name. Do
+	// Resize stores or removes the size of a pool, which replaces the limit that its jobs ask for. Do
 	// not retry it after an unknown outcome: a late copy could undo a later change (N16).
 	Resize(context.Context, *pb.ResizeRequest) (*pb.ResizeResponse, error)
 	// Backup streams the leader's state in the format that "lkactor restore" reads. The backup is
@@ -265,7 +265,7 @@ type AdminServiceHandler interface {
 	Revoke(context.Context, *pb.RevokeRequest) (*pb.RevokeResponse, error)
 	// RevokeSession cancels a session's queued request and revokes all its leases (N9).
 	RevokeSession(context.Context, *pb.RevokeSessionRequest) (*pb.RevokeSessionResponse, error)
-	// Resize stores or removes the size of a pool, which replaces the limit that its jobs name. Do
+	// Resize stores or removes the size of a pool, which replaces the limit that its jobs ask for. Do
 	// not retry it after an unknown outcome: a late copy could undo a later change (N16).
 	Resize(context.Context, *pb.ResizeRequest) (*pb.ResizeResponse, error)
 	// Backup streams the leader's state in the format that "lkactor restore" reads. The backup is

@@ -92,7 +92,7 @@ func TestConsoleShowsASize(t *testing.T) {
 	p.screenshot("deadlock-resize")
 
 	p.visit("#/session?id=" + jobID("late", "ci"))
-	p.awaitText("[data-key=roots]", "That replaces the limit of 8 that its jobs name.")
+	p.awaitText("[data-key=roots]", "That replaces the limit of 8 that its jobs ask for.")
 
 	p.visit("#/lock?name=db")
 	p.awaitText(".tiles", "2 of 1")

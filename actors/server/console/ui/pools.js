@@ -56,5 +56,5 @@ export function describeSize(app, lock) {
   const time = timeBefore(app, lock.resizedAgo);
   const resize = [resizer(lock.resizedBy), resizeAction(lock.name, lock.size), ` at ${time}. `];
   if (isPaused(lock)) return [resize, "No job gets a slot. ", resumeHint(lock.name)];
-  return [resize, lock.limit > 0 && `That replaces the limit of ${number(lock.limit)} that its jobs name.`];
+  return [resize, lock.limit > 0 && `That replaces the limit of ${number(lock.limit)} that its jobs ask for.`];
 }
