@@ -5,6 +5,18 @@
 // [Graph] is a deterministic state machine that is built incrementally from the locks' events.
 // [Actor] owns a Graph and runs it as a Proto.Actor actor.
 //
+// # Semaphores
+//
+// A waiter of a semaphore does not need every holder to leave, so a cycle through one is not always
+// a deadlock. The package uses three terms to tell the cases apart (N11):
+//
+//   - A waiter's need is the number of holders that keep it waiting. It is the lowest limit among
+//     its own request and those ahead of it, or 1 if one of them or a holder is exclusive.
+//   - The stuck waiters are the largest group in which each one's lock has at least as many holders
+//     in the group as that waiter's need. Only a cycle of stuck waiters is a deadlock.
+//   - A holder is circular if it waits, through other sessions, for its own semaphore's queue,
+//     although that queue can move without it.
+//
 // # Messages
 //
 // Requests are sent as non-nil pointers. A command, such as [Update], gets a [*Response] with a

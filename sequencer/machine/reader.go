@@ -57,8 +57,9 @@ func (r Reader) Describe(lock string, query lockactor.Describe) *lockactor.Descr
 	return r.m.describeLock(r.m.peekLock(lock), query)
 }
 
-// Circular returns the circular holders of the named locks, and of all locks that are reachable
-// from them (N11). It also returns the number of edges that it has examined.
+// Circular returns the holders that wait for their own semaphore's queue without being deadlocked;
+// see [deadlock.Circular]. It covers the named locks and all that are reachable from them. It also
+// returns the number of edges that it has examined.
 func (r Reader) Circular(locks []string) (circular deadlock.Circular, edges int) {
 	before := r.m.graph.Visits
 	circular = r.m.findCircular(locks)

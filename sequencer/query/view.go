@@ -14,6 +14,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// The work of a query is measured in bytes: the size of a response that would take as long to
+// build.
 const (
 	// lockQueryBytes is the cost of asking a lock actor, which takes two goroutine switches.
 	lockQueryBytes = 256
@@ -26,7 +28,7 @@ type view struct {
 	wire.View
 	state machine.Reader
 	user  *access.User // determines what the response omits
-	cost  int          // see Answer
+	cost  int          // the work so far beyond building the response, in bytes
 
 	origins  []string          // the locks from which the query follows waits
 	circular deadlock.Circular // nil until it is needed; see circularHolders
@@ -45,8 +47,12 @@ func (v *view) isQueuePaused(l machine.LockInfo) bool {
 	return l.Size.Paused() && l.Size.Pauses(&v.describe(l, lockactor.Describe{MaxWaiters: 1}).Waiters[0].Options)
 }
 
-// mayHaveCircular reports whether a lock can have circular holders: its first waiter must not need
-// all of them to leave (N11). The description must include that waiter.
+// mayHaveCircular reports whether a lock can have circular holders. The description must include
+// the lock's first waiter.
+//
+// A holder of a semaphore is circular if it waits, through other sessions, for that semaphore's own
+// queue. That is not a deadlock as long as another holder can free a slot (N11). A lock therefore
+// has none if its first waiter needs all holders to leave, as with a limit of 1.
 func mayHaveCircular(l machine.LockInfo, d *lockactor.Description) bool {
 	if len(d.Waiters) == 0 || d.Waiters[0].Limit == 0 {
 		return false
@@ -68,8 +74,9 @@ func (v *view) circularHolders(l machine.LockInfo, d *lockactor.Description) map
 	return v.circular[l.Name]
 }
 
-// describeBlockers is like describe, but if not all holders fit, it leaves out circular ones first,
-// so that a wait chain always leads to a root blocker. It also returns the circular holders.
+// describeBlockers is like describe, but if not all holders fit, it leaves out circular ones first.
+// Following those only leads back to this lock, whereas the others lead to a root blocker: what
+// holds up the queue without waiting itself. It also returns the circular holders.
 func (v *view) describeBlockers(
 	l machine.LockInfo, query lockactor.Describe,
 ) (*lockactor.Description, map[*lease.ClientInfo]bool) {

@@ -46,7 +46,8 @@ func (b *blocker) noteLowerSize(lock *pb.Lock, w *pb.Waiter) {
 	}
 }
 
-// blockersOf returns the minimum hold of lock, and the holders that are not circular.
+// blockersOf returns the minimum hold and the holders of lock. It leaves out a circular holder,
+// which is itself waiting for this lock's queue to move, because the queue depends on the others.
 func blockersOf(lock *pb.Lock) (all []*blocker) {
 	if lock.MinHold != nil {
 		all = append(all, &blocker{lock: lock.Name, size: lock.Size, minHold: lock.MinHold})
