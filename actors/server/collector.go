@@ -10,17 +10,21 @@ import (
 
 // A collector passes the responses to a batch from the sequencer to the handler. It buffers them,
 // because the sequencer must not block. It holds at most one response per request.
+//
+// A request is in flight until it is answered or parked. A parked request has become a long poll,
+// such as an acquire that waits for its lock. The collector wakes the handler only when no request
+// is in flight, so the immediate responses are sent together, and no long poll delays them.
 type collector struct {
-	x     *exchange
+	x     *exchange     // the HTTP request that carries the batch
 	ready chan struct{} // holds a value when the handler should call take
 	taken bool          // take has been called; used by the handler only
 
 	mu       sync.Mutex
-	slots    []slot
+	slots    []slot                   // by index in the batch
 	items    []*pb.BatchResponse_Item // answered, but not taken yet
-	buffer   memory.Buffer            // of items
+	buffer   memory.Buffer            // accounts for the memory of items
 	inFlight int                      // requests that are neither parked nor answered
-	pending  int
+	pending  int                      // requests that are not answered, including parked ones
 }
 
 type slot struct{ parked, answered bool }

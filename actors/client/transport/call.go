@@ -48,8 +48,8 @@ type Reply struct {
 //	timer:   |-- retryAfter --| attempt 2 --x fails              |
 //	timer:                                  |- backoff -| attempt 3 --> response
 //
-// Only the first attempt may be parked. A retry must be answered at once, or a healthy service
-// would look silent again.
+// Only the first attempt may be parked, that is, held by the service as a long poll. A retry must
+// be answered at once, or a healthy service would look silent again.
 type Call struct {
 	// Parked is how long the service may park the request. It may be set before Run.
 	Parked time.Duration

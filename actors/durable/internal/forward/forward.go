@@ -3,7 +3,8 @@
 //
 // Each batch of calls is one request on the follower's link to the leader. Its body is a
 // pb.BatchRequest. The response is a stream of pb.BatchResponse_Item, each prefixed with its size
-// as a varint. An item without a response reports that its call is parked.
+// as a varint. An item without a response reports that its call is parked: the leader holds it as a
+// long poll, and answers it later.
 package forward
 
 import (
