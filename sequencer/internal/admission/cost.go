@@ -9,9 +9,10 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
-// A lane's share of a proposal is measured in units of cost. One unit is roughly the work of an
-// uncontended acquire. Every member must apply a command once it is logged, so its cost is
-// estimated beforehand from the state.
+// A proposal is the batch of calls that the leader logs next, and a lane is a queue of one user's
+// calls. Costs limit each lane's share of a proposal, so that one user's expensive calls cannot
+// hold up the others. One unit is roughly the work of an uncontended acquire. Every member must
+// apply a command once it is logged, so its cost is estimated beforehand from the state.
 const (
 	// A proposal, or a lane's share of it, is full once its cost reaches the maximum.
 	maxProposalCost = 4096
@@ -49,6 +50,8 @@ func (q *Queue) stateCost(call *Call, acquired map[string]bool) int {
 	case req.GetAcquire() != nil:
 		return q.acquireCost(req.GetAcquire(), call.account, acquired)
 	case req.GetCancelAcquire() != nil:
+		// A cancel releases every lock of the last acquire, which may itself still be in flight.
+		// The unit that every call costs covers the first lock.
 		session, _ := q.machine.Session(req.GetCancelAcquire().SessionId)
 		return max(session.LastClaims+q.pendingClaims[req.GetCancelAcquire().SessionId]-1, 0)
 	case req.GetMarkDone() != nil:
@@ -74,8 +77,8 @@ func (q *Queue) acquireCost(req *pb.AcquireRequest, user *account, acquired map[
 		return min(q.machine.Lock(session.LastLock).Holders, wire.MaxSummaryItems) + session.LastClaims/leasesPerUnit
 	}
 
-	// A set pays for all its locks now, although another user's release may be what grants them. The
-	// request also withdraws the one before it.
+	// An acquire of several locks pays for all of them now, although another user's release may be
+	// what grants them. It also pays for withdrawing the session's previous request.
 	claims := request.NumClaims(req)
 	cost := max(claims-1, 0) + session.LastClaims/leasesPerUnit
 	holders := 0
@@ -91,8 +94,8 @@ func (q *Queue) acquireCost(req *pb.AcquireRequest, user *account, acquired map[
 	}
 	cost += min(holders, wire.MaxSummaryItems) // the response may list them
 
-	// A search runs only if a session that holds a lock has to wait. It examines the edge to a holder
-	// up to twice, and no edge to a waiter (N8).
+	// A deadlock search runs only if a session that holds a lock has to wait. It examines each edge
+	// to a holder up to twice, and no edge to a waiter (N8).
 	hasOtherAcquire := q.pendingClaims[req.SessionId] > claims // the count includes req
 	mayHold := session.Leases > 0 || session.Awaited > 0 || hasOtherAcquire || claims > 1
 	if !mayHold || !mayWait {
@@ -108,8 +111,8 @@ func (q *Queue) acquireCost(req *pb.AcquireRequest, user *account, acquired map[
 	return cost + edges/edgesPerUnit
 }
 
-// valuesCost estimates the cost of searching and copying the list of a lock's recorded values
-// (N14).
+// valuesCost estimates the cost of searching and copying the list of values for which a lock has
+// recorded a success, as for "run --once" (N14).
 func (q *Queue) valuesCost(lock string) int {
 	return min(q.machine.Lock(lock).StoredBytes, request.MaxValueBytes) / listBytesPerUnit
 }

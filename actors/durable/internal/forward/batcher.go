@@ -55,8 +55,9 @@ type batcher struct {
 type queueKey struct {
 	user  string
 	local bool // the calls come from an embedded client, whatever the name of its user
-	// The leader responds to a batch as a whole, so the calls of its reserved lane have their own.
-	// Otherwise a keepalive's response would wait for a backlog of acquires.
+	// The leader responds to a batch as a whole, so the calls for which it reserves capacity, such
+	// as keepalives, have batches of their own. Otherwise a keepalive's response would wait for a
+	// backlog of acquires.
 	reserved bool
 }
 
