@@ -32,7 +32,7 @@ type scenario struct {
 	jobs   int
 	fault  fault
 	slow   bool // whether the servers are slowed down once the fleet has started
-	secure bool // only for lkactor
+	secure bool // whether the clients use TLS and an API key; only lkactor runs these
 }
 
 var scenarios = []scenario{
@@ -54,8 +54,11 @@ func (sc scenario) newJobs() int {
 	return sc.jobs * 5 / 2
 }
 
-// check returns an error if lkactor must do better than o.
+// check returns an error if o, an outcome of lkactor, shows a lost lock, a new job that did not
+// start, or an election that the herd caused.
 func (sc scenario) check(o outcome) error {
+	// These scenarios look for the load at which the machine is too slow, so losing locks in them
+	// is a result to report and not a failure.
 	probesLimit := sc.fault == overload || (sc.secure && sc.jobs >= 5000)
 	switch {
 	case probesLimit:
