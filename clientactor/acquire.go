@@ -61,8 +61,9 @@ func (c *ClientState) acquire(req *Acquire) (Verdict, error) {
 	return Accepted, nil
 }
 
-// compareClaims defines the order in which a set takes its locks. Semaphores come last, the largest
-// at the very end, so that a set that keeps its locks occupies no slot while it waits for a table.
+// compareClaims defines the order in which a set, an acquire of several locks, takes them.
+// Semaphores come last, the largest at the very end, so that a set that keeps its locks occupies no
+// slot while it waits for an ordinary lock.
 func compareClaims(a, b lease.Claim) int {
 	return cmp.Or(cmp.Compare(a.Limit, b.Limit), strings.Compare(a.Lock, b.Lock))
 }

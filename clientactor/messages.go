@@ -120,7 +120,8 @@ type LastAcquire struct {
 	Tokens []lease.Token // of the first Claims, as far as they have been granted
 	Cycle  []lease.Wait  // set if the status is Deadlock
 
-	// These matter only to a set (N15).
+	// These matter only to a set, an acquire of several locks. It waits in one queue at a time, and
+	// may move between the queues of its locks (N15).
 	Number uint64        // its arrival number
 	Since  lease.Instant // when it arrived
 	Keeps  bool          // it holds its locks while it waits, from the start

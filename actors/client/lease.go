@@ -218,8 +218,9 @@ func (l *Lease) lossError(cause error) error {
 func (l *Lease) logLoss(cause error) {
 	s := l.session
 	level := slog.LevelDebug
-	// A deadlock victim starts over, or its caller gets the error. A set may have thousands of
-	// leases, and the first loss already stops its job.
+	// Warn neither about a deadlock nor twice about one acquire. A deadlock victim starts over, or
+	// its caller gets the error. One acquire may have thousands of leases, and the first loss
+	// already stops its job.
 	warnedOfSet := s.warned != nil && s.warned != l && s.warned.seq == l.seq
 	if cause != ErrDeadlock && !warnedOfSet {
 		level = slog.LevelWarn

@@ -77,7 +77,8 @@ func (c *Client) checkNotNested(
 		if !a.isSet() || a.queuedAt != "" {
 			continue
 		}
-		// A set could wait here for hours before it reaches the lock that it can never have.
+		// A request for several locks could wait in this queue for hours before it reaches the one
+		// that an enclosing session holds, which it can never have.
 		conflict, err := c.findConflict(ctx, id, a)
 		if err != nil {
 			return resp, err

@@ -75,8 +75,8 @@ func (ts *timelines) record(e *lease.Event) {
 	}
 }
 
-// leaveQueue returns when the request of e began to wait at its lock. That is unknown for a set
-// that was queued before the feed began.
+// leaveQueue returns when the request of e began to wait at its lock. That is unknown for a request
+// for several locks that was queued before the feed began.
 func (ts *timelines) leaveQueue(e *lease.Event) (start lease.Instant, ok bool) {
 	if !e.InSet() {
 		return e.At.Add(-e.Waited), true

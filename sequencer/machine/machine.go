@@ -13,8 +13,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
-// A Machine is the state machine of a lock service. It runs either plain operations or live
-// commands, never both (E1). It is not safe for concurrent use.
+// A Machine is the state machine of a lock service. A plain machine runs the operations of a log
+// without sessions, as "lkactor replay" does. A live machine runs the commands of a running
+// service. No machine does both (E1). A Machine is not safe for concurrent use.
 type Machine struct {
 	now     lease.Instant
 	lastAge lease.Age   // of the client that registered last
@@ -124,7 +125,7 @@ type Stats struct {
 	Waiters      int    // queued requests
 	GraphHolders int    // holders of the locks in the wait-for graph
 	Visits       uint64 // edges examined by deadlock searches
-	Cycles       uint64 // deadlock searches that found a cycle, even if it was not a deadlock (N11)
+	Cycles       uint64 // searches that found a cycle; one through a semaphore may be no deadlock
 
 	// The remaining fields are zero in a plain machine.
 
@@ -201,7 +202,9 @@ func (m *Machine) lockChanged(l *lockRecord, events []lease.Event) {
 		e := &events[i]
 		m.emit(e)
 		if e.Type == lease.EventGranted && e.Latest != 0 {
-			// The grant may be the result of another user's command, or of none.
+			// The grant has written the request's version to the lock's store. The command that
+			// caused it may be another user's release, or there may be none after an expiry, so the
+			// requester is taken from the event.
 			m.live.chargeStore(l, l.recordPayer(e.Client.User))
 		}
 	}
@@ -216,6 +219,7 @@ func (m *Machine) emit(e *lease.Event) {
 		m.live.trackWait(e)
 		m.describeExpiry(e)
 		if e.Type == lease.EventGranted {
+			// The client has not seen this grant yet, so it still counts this lock as missing.
 			e.Partial = len(m.clients.at(e.Client.Index).Session.Last.Missing()) > 1
 		}
 	}
@@ -334,7 +338,9 @@ func (m *Machine) end(sessions []*clientRecord, cause lease.Cause, due []*lockRe
 		m.removeSession(c, cause)
 	}
 
-	// Sets go first, because one may be older than the first waiter of another lock that is now free.
+	// A request for several locks, a set, is granted only by giveTurns. Sets go first, because one
+	// may be older than the first waiter of another lock that is now free. Advancing the queues can
+	// bring further sets to the front, hence the second call.
 	m.giveTurns()
 	changed = slices.DeleteFunc(changed, func(l *lockRecord) bool { return l.Waiters == 0 })
 	m.sortLocks(changed)

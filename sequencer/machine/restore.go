@@ -295,7 +295,8 @@ func (r *restorer) inRange(e *lease.Entry) bool {
 	}
 	options := e.Options
 	if options.MinHold > 0 {
-		// That of a set's lease also covers the wait for its other locks, so check what is left of it.
+		// If the acquire named several locks, the minimum hold also covers the wait for the others,
+		// and so may exceed the maximum. Check only what is left of it.
 		options.MinHold = max(1, options.MinHold-r.now.Sub(e.Since))
 	}
 	// A TTL counts from the grant, so a queued request has no deadline yet (N4).

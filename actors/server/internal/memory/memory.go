@@ -110,7 +110,7 @@ func (b *Buffer) CheckSpace() *pb.Error { return b.grow(0, false) }
 // the response. If resp is an error, req may be nil.
 func (b *Buffer) AddResponse(req *pb.Request, resp *pb.Response) *pb.Error {
 	if resp.GetAcquire().GetLease() != nil {
-		return nil // the grant of one lock is small, unlike that of a set
+		return nil // a grant is small unless the acquire named several locks
 	}
 	logged := request.Is(req, request.DescribesState)
 	mayBeLarge := logged || request.Is(req, request.Query)
