@@ -8,6 +8,7 @@ import (
 	"os"
 	"runtime"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/gofrs/flock"
@@ -60,8 +61,15 @@ func tryLock(path string) (l *flock.Flock, ok bool, err error) {
 	// Jobs of several users may publish to one root, so only the umask restricts the file.
 	l = flock.New(path, flock.SetFlag(os.O_RDWR|os.O_CREATE), flock.SetPermissions(0o666))
 	ok, err = l.TryLock()
-	if err != nil {
-		return nil, false, fmt.Errorf("lock %s: %w", path, err)
+	for errors.Is(err, syscall.EINTR) { // package flock does not retry after a signal
+		ok, err = l.TryLock()
 	}
-	return l, ok, nil
+	if err == nil {
+		return l, ok, nil
+	}
+	// A failure to open the file already names it, but a failure to lock it is a bare errno.
+	if _, hasPath := errors.AsType[*fs.PathError](err); !hasPath {
+		err = &fs.PathError{Op: "flock", Path: path, Err: err}
+	}
+	return nil, false, err
 }
