@@ -35,3 +35,19 @@ func TestPublishAppliesUmask(t *testing.T) {
 		}
 	}
 }
+
+// Jobs of several users may publish to one root, and each must be able to open the lock files.
+func TestOnlyUmaskRestrictsLockFile(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "lock")
+	previous := syscall.Umask(0o002)
+	defer syscall.Umask(previous)
+	l, err := lock(t.Context(), path)
+	check(t, err)
+	defer l.Close()
+
+	info, err := os.Stat(path)
+	check(t, err)
+	if got, want := info.Mode().Perm(), fs.FileMode(0o664); got != want {
+		t.Errorf("the lock file has mode %v, want %v", got, want)
+	}
+}
