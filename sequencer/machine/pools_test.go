@@ -182,3 +182,23 @@ func TestN16_RefusalByAPauseIsNotChargedToAHolder(t *testing.T) {
 		t.Errorf("got %v, want all refusals to be charged except that of the paused request", charged)
 	}
 }
+
+// A pause does not stop an exclusive claim, even if its set asks for a slot of another pool.
+func TestN16_RefusalOfASetDependsOnItsClaimOnThePausedPool(t *testing.T) {
+	f := machinetest.NewFleet(t)
+	var charged []bool
+	f.Observe(machine.Observer{Refused: func(oldest *lease.Entry) { charged = append(charged, oldest != nil) }})
+	f.AcquireSlot("holder", "paused", 4)
+	f.Resize("paused", 0)
+	f.Request(&pb.AcquireRequest{SessionId: "maintenance", Locks: []*pb.Claim{
+		{Lock: "other", Mode: pb.Mode_MODE_SHARED, Limit: 4},
+		{Lock: "paused", NoWait: true},
+	}})
+	f.Request(&pb.AcquireRequest{SessionId: "job", Locks: []*pb.Claim{
+		{Lock: "other"},
+		{Lock: "paused", Mode: pb.Mode_MODE_SHARED, Limit: 4, NoWait: true},
+	}})
+	if fmt.Sprint(charged) != "[true false]" {
+		t.Errorf("got %v, want only the refusal of the exclusive claim to be charged", charged)
+	}
+}
