@@ -2,6 +2,7 @@ package intervene
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/leasekeeper/lkactor/actors/client"
@@ -25,6 +26,26 @@ func TestUnsetReportsVictims(t *testing.T) {
 	resp, _ := machinetest.Apply(f.Machine, &pb.Command{Kind: &pb.Command_Request{Request: unset}})
 	text := clitest.Printed(t, func(out *cli.Reporter) error { return printResize(out, "pool", nil, resp.GetResize()) })
 	clitest.WantTexts(t, text, "was 2, and is now 1 (the jobs' limit)", "aborted 1 waiting job;")
+}
+
+func TestResizeMentionsRunningJobsOnlyIfTheyExceedTheSize(t *testing.T) {
+	for _, test := range []struct {
+		size, holders uint32
+		want          bool
+	}{
+		{size: 2, holders: 1, want: false},
+		{size: 2, holders: 2, want: false},
+		{size: 2, holders: 3, want: true},
+		{size: 0, holders: 0, want: false},
+		{size: 0, holders: 1, want: true},
+	} {
+		result := &client.ResizeResult{Limit: 4, HolderCount: test.holders}
+		text := clitest.Printed(t, func(out *cli.Reporter) error { return printResize(out, "pool", &test.size, result) })
+		if got := strings.Contains(text, "The running jobs go on"); got != test.want {
+			t.Errorf("size %d with %d holders: mentions running jobs = %t, want %t:\n%s",
+				test.size, test.holders, got, test.want, text)
+		}
+	}
 }
 
 func TestResizeErrors(t *testing.T) {
