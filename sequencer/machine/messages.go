@@ -15,8 +15,8 @@ import (
 // A command gives its lock or client an actor if it has none, and takes the actor away once the
 // lock or client is idle. A query never does: it answers for an idle one from the machine's data.
 //
-// The actors of one kind share a response, which their next command overwrites. No pointer to it
-// leaves this file: the methods return copies of what the rules need.
+// The actors of one kind share a response, which their next command overwrites. The rules therefore
+// get copies of what they need. Only lockChanged borrows a response's events, until it returns.
 
 // outbox holds one message of each frequent type. An actor keeps no pointer to a request, so
 // reusing the message after its response saves an allocation.

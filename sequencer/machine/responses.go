@@ -13,7 +13,8 @@ import (
 )
 
 // This file builds the response to an acquire from the current state, and not from what the command
-// did. The first response, a retry and a parked poll can therefore share it.
+// did. The first response, a retry and a parked poll can therefore share the code. Only a single
+// lock that is granted at once takes a shortcut; see Machine.acquire.
 
 // viewAt returns a converter for the response to a request with the given timestamp.
 func (m *Machine) viewAt(at lease.Instant) wire.View {

@@ -30,10 +30,10 @@ import (
 // Even so, its locks might never be free at the same instant. After maxMoves it therefore keeps: it
 // takes its locks in order, and holds them while it waits for the next.
 //
-// A turn is not taken when the lock reports it, but put on an agenda. The end of each command works
-// through the agenda, oldest set first. One release can free several locks, and otherwise the names
-// of those locks would decide which of two sets gets a lock that both need. A turn can grant or
-// move, which advances a queue and may add further turns.
+// A turn is not taken when the lock reports it, but put on an agenda, which giveTurns works through
+// before the command ends, oldest set first. The end of a session can free several locks at once,
+// and their names would otherwise decide which of two sets gets a lock that both need. A turn can
+// grant or move a set, which advances a queue and may add further turns.
 //
 // Waiting in all queues at once would need no moves. But a job that waits for one slow lock would
 // then block its other locks, and the jobs behind it would block theirs. Always taking the locks in
