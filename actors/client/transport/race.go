@@ -21,16 +21,18 @@ import (
 //	C                              ├─── 2t ───┼─────────────────▶ response
 //
 // The first attempt takes the current route, and is usually the only one. If an attempt fails, the
-// next takes the next route. If it is only slow, it keeps running beside the next, because the
-// whole cluster may be slow, and the oldest attempt is then the closest to a response. New
-// connections are what a slow cluster can least afford, so the intervals double.
+// next takes the next route, unless the member is just overloaded; see Call.retryLater. If an
+// attempt is only slow, it keeps running beside the next, because the whole cluster may be slow,
+// and the oldest attempt is then the closest to a response. New connections add to the load of a
+// slow cluster, so the intervals double.
 //
 // t is the time that a healthy member needs on a new route, usually the network's connectTime. A'
 // is a new connection to A. It comes early because A is the only member that is known to be
 // reachable, and a firewall may just have dropped its connection.
 //
 // C now becomes the current route, and the other calls that wait on A move there. That does not
-// happen if A has responded to another call since the attempt on C began, because A then works.
+// happen if A has responded to another call since the attempt on C began, because A then works, or
+// if C has only responded that it is overloaded.
 //
 // The service may receive every copy, so only idempotent requests are raced; see verifiedConn for
 // the others. Each response comes with the send time of its own attempt, so a lease's deadline is
