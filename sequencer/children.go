@@ -41,8 +41,8 @@ type children struct {
 	graphResponse  deadlock.Response
 }
 
-// A requestContext is the context in which a child handles a request. It keeps the response,
-// because the sequencer cannot read its mailbox while it waits.
+// A requestContext is the context in which a child handles a request. It stores the child's
+// response instead of sending it, because the sequencer cannot read its mailbox while it waits.
 type requestContext struct {
 	actor.Context
 	response any

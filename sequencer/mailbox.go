@@ -6,11 +6,13 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 )
 
-// A mailbox delivers the messages of one child. It implements actor.Mailbox, but has no queue.
+// A mailbox delivers the messages of one child of the sequencer: a lock, client or deadlock actor.
+// It implements actor.Mailbox, but has no queue.
 //
-// A request of the sequencer is delivered before the send returns. Any other message, such as Stop,
-// can come from any goroutine. It waits in the sequencer's own mailbox, and is delivered from
-// there.
+// A request of the sequencer is delivered before the send returns, because the sequencer waits for
+// the response anyway, and waking a goroutine would cost more than the work. Any other message,
+// such as Stop, can come from any goroutine. It waits in the sequencer's own mailbox, and is
+// delivered from there, so that only one of these actors runs at a time.
 type mailbox struct {
 	parent  *children
 	pid     *actor.PID

@@ -13,6 +13,11 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
+// This file has the leader's clock, and builds each proposal: the batch of commands for the next
+// log entry. The state machine reads no clock, so time passes for it only through the timestamps of
+// commands. If a deadline is due and there is no request, the leader logs a tick, a command that
+// has only a time.
+
 const (
 	// wallTimeInterval is how often the leader logs its wall clock (E2).
 	wallTimeInterval = lease.Duration(time.Hour)
@@ -26,7 +31,7 @@ type term struct {
 	base         lease.Instant // the engine's clock at Term.Since
 	lastProposal uint64
 	version      uint32        // the cluster version to enable
-	tokenFloor   lease.Token   // the configured floor to establish
+	tokenFloor   lease.Token   // the configured number that new tokens must exceed
 	nextWallTime lease.Instant // when to log the wall clock
 	backoffUntil lease.Instant
 }

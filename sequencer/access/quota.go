@@ -32,8 +32,9 @@ type Quota struct {
 	// wrote to it.
 	StoredBytes int
 	// InFlight limits the requests in progress, not counting parked ones. Their total size is
-	// limited to InFlight times 4 KiB. Both limits apply separately to reads, to the
-	// requests that renew or end something, and to all other requests.
+	// limited to InFlight times 4 KiB. Both limits apply separately to reads, to the requests that
+	// renew or end something, to retried acquires together with the keepalives of sessions without
+	// leases, and to all other requests.
 	InFlight int
 	// MaxTTL limits the TTL of a session and the minimum hold of a lease, and so the time for which
 	// a dead job can block a lock.

@@ -13,6 +13,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file converts the engine's time for the history files, and builds the events with which each
+// file begins. Those repeat the current state, so that a file can be read without the earlier ones.
+
 // precision is that of the times in the history. More digits would only take space.
 const precision = time.Microsecond
 
@@ -45,8 +48,8 @@ func (c Clock) Mark() *pb.Event {
 	return &pb.Event{Type: pb.EventType_EVENT_TYPE_PROGRESS, Command: c.applied, Time: c.wall(c.now)}
 }
 
-// Repeat returns the events that began the leases, requests, minimum holds and sizes of a snapshot,
-// oldest first. The snapshot must be of the clock's command. Repeat does not close it.
+// Repeat returns the events that began the leases, requests, minimum holds and pool sizes of a
+// snapshot, oldest first. The snapshot must be of the clock's command. Repeat does not close it.
 func (c Clock) Repeat(s machine.Snapshot) ([]*pb.Event, error) {
 	sessions, locks, err := readEntries(s)
 	if err != nil {
@@ -71,8 +74,8 @@ func (c Clock) Repeat(s machine.Snapshot) ([]*pb.Event, error) {
 			e := entryEvent(entry, sessions[entry.SessionId])
 			at := entry.Since
 			if entry.Token == 0 {
-				// The events must stay in queue order, but a set that has waited elsewhere can be behind
-				// later arrivals (N15).
+				// The events must stay in queue order, but a request for several locks that has
+				// waited at another of them can be behind later arrivals (N15).
 				if at < ahead {
 					e.Since = c.wall(lease.Instant(at))
 					at = ahead

@@ -18,7 +18,8 @@ import (
 // of a wait and the outcome of a failed request, so that a file can be read without running the
 // rules.
 
-// markInterval is how often the history says that it is complete, as long as there are commands.
+// markInterval is how often the history gets a mark, as long as there are commands. A mark is an
+// event that says that the history is complete up to its command.
 const markInterval = lease.Instant(time.Minute)
 
 // A recording collects the events for the history (E3).
@@ -74,7 +75,7 @@ func (f *Feed) After(cmd *pb.Command, resp *pb.Response, m *machine.Machine) {
 	}
 	if e := outcomeEvent(resp, clock); e != nil {
 		addRequest(e, cmd, m)
-		e.Lock = cmp.Or(resp.GetAcquire().GetLock(), e.Lock) // only the response names one lock of a set
+		e.Lock = cmp.Or(resp.GetAcquire().GetLock(), e.Lock) // which of several locks the outcome is about
 		add(e)
 	}
 	if clock.now/markInterval > r.previous/markInterval || cmd.GetTick().GetWallTime() != nil {

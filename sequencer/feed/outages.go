@@ -9,12 +9,16 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file works out why a lease expired: its job fell silent, or the service was down and could
+// not receive the job's keepalives.
+
 const (
 	// MaxTickInterval is the longest gap between commands while a deadline is pending. After a
 	// restart the clock resumes from the last command, so this bounds how far the clock can fall
 	// back (E2, E5).
 	MaxTickInterval = lease.Duration(10 * time.Second)
-	// maxTickDelay is how late a tick may be before the leader counts as stalled.
+	// maxTickDelay is how late a tick may be before the leader counts as stalled. A tick is the
+	// command that an idle leader logs to advance the clock.
 	maxTickDelay = lease.Duration(time.Second)
 
 	// maxOutages is the number of recent outages that an outageTracker remembers.
@@ -153,7 +157,7 @@ func (t *outageTracker) Explain(e *lease.Event) Silence {
 	result := Silence{LastKeepAlive: silence.from, Length: t.length(silence), GaveUp: gaveUp}
 
 	// The service is the cause if it was down for most of the time in which a keepalive was due and
-	// could still have saved the lease.
+	// could still have saved the lease. Clients send one every third of the TTL.
 	ttl := time.Duration(e.Detail.SessionTTL)
 	start := t.elapsed(silence.from)
 	end := t.elapsed(silence.to)

@@ -84,9 +84,9 @@ func isRevocation(e *lease.Event) bool {
 }
 
 // ListProblems returns the recent deadlocks, expiries, revocations and rejected writes, and the
-// refusing leases, that match req and that the user may see (A6). The instant now must not precede
-// the newest refusal. The cost is the work beyond building the response, in equivalent response
-// bytes.
+// current leases that have made a lock refuse a request. It lists those that match req and that the
+// user may see (A6). The instant now must not precede the newest refusal. The cost is the work
+// beyond building the response, in equivalent response bytes.
 func (f *Feed) ListProblems(
 	req *pb.ListProblemsRequest, now lease.Instant, user *access.User,
 ) (resp *pb.Response, cost int) {

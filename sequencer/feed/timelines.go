@@ -63,7 +63,8 @@ func (ts *timelines) record(e *lease.Event) {
 	case e.Type == lease.EventLeaseEnded:
 		ts.addEnd(e, e.Since)
 	case e.Type == lease.EventWithdrawn:
-		// Moves are left out, because a herd of sets would displace all leases.
+		// A wait that ends with a move to another queue is left out. Many requests for several
+		// locks may move again and again, which would push all leases out of the timeline.
 		if start, ok := ts.leaveQueue(e); ok && e.Cause != lease.CauseMoved {
 			ts.addEnd(e, start)
 		}

@@ -1,9 +1,9 @@
 // Package history writes and searches the history files of a live engine (E3). The package is
 // plumbing, with no compatibility promise.
 //
-// A file has one JSON object per line: a header, a mark with the file's position, the leases,
-// requests and minimum holds at that point, and then what happened. All but the header are a
-// [pb.Event] in protobuf JSON.
+// A file has one JSON object per line: a header, a mark (a PROGRESS event) with the number of the
+// last command before the file, the leases, requests and minimum holds at that point, and then what
+// happened. All but the header are a [pb.Event] in protobuf JSON.
 //
 //	{"lkactor":5,"cluster":"0b0e…"}
 //	{"command":"7","type":"EVENT_TYPE_PROGRESS","time":"2026-03-01T03:00:00Z"}

@@ -55,7 +55,8 @@ func parseHead(text []byte) (h head, ok bool) {
 	h.lock = field(`,"lock":"`)
 	h.session = field(`,"session":{"id":"`)
 
-	// The other types are rare, and their fields vary.
+	// Most events have a lock and a session, and three frequent types have only one of them. The
+	// remaining types are rare, so they are left to the full decoder.
 	hasFields := h.lock != nil && h.session != nil
 	if h.kind == pb.EventType_EVENT_TYPE_SESSION_OPENED || h.kind == pb.EventType_EVENT_TYPE_SESSION_ENDED {
 		hasFields = h.session != nil

@@ -18,7 +18,8 @@ type Source struct {
 	// Open opens one of Files, which may be compressed. Its error may be shown to any user.
 	Open func(File) (io.ReadCloser, error)
 
-	// End is the mark of the member's latest command, or nil if that is unknown.
+	// End is the mark, a PROGRESS event, with the number and time of the member's latest command,
+	// or nil if that is unknown.
 	End *pb.Event
 	// Recording is the name of the file that has everything up to End, if there is one.
 	Recording string
@@ -34,7 +35,8 @@ func (s *Source) skip(hasBegun func(File) bool) {
 }
 
 // A position is the place in the history up to which a search has read. Members begin their files
-// at different commands, and a file may break off within one, so a position counts lines.
+// at different commands, and a file may break off within a command's events, so a position counts
+// lines.
 type position struct {
 	complete uint64 // the last command of which all events have been read
 	events   int    // how many lines that command has before its mark, or 0 if that is unknown

@@ -29,7 +29,8 @@ func (v *view) admit(e *pb.Event) bool {
 	if !v.sees(e) {
 		return false
 	}
-	// Anyone can name any ID in a request, but only a session's own requests have its age.
+	// Anyone can name any ID in a request, which must not make that session visible. Only the
+	// events of a session's own user have its age.
 	if e.Lock != "" && e.Session.GetAge() > 0 {
 		v.sessions.add(e.Session.Id)
 	}
@@ -64,8 +65,8 @@ func DescribeReason(reason pb.Reason) string {
 }
 
 // A recentSet has the names that were added during the current file or the one before it, so the
-// size of a file bounds its own. Whatever is still in use is repeated at the start of each file.
-// The zero value is empty.
+// size of a file bounds the set's memory. Whatever is still in use is repeated at the start of each
+// file. The zero value is empty.
 type recentSet struct{ current, previous map[string]bool }
 
 func (s *recentSet) add(name string) {

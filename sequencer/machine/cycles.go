@@ -78,7 +78,7 @@ type trigger struct {
 // breakCycles aborts clients until the request that c has just made, if it is queued, is in no
 // deadlock. It returns their names in abort order (D2 to D6, N8, N11).
 func (m *Machine) breakCycles(c *clientRecord) (aborted []string) {
-	m.releaseAbandoned() // the request may have replaced sets that hold leases
+	m.releaseAbandoned() // it may have replaced requests that hold some of their locks
 	if c.Waiting == "" {
 		return nil
 	}
@@ -88,9 +88,10 @@ func (m *Machine) breakCycles(c *clientRecord) (aborted []string) {
 // abortVictims aborts clients until no deadlock that t has caused remains. It returns their names
 // in abort order.
 //
-// One search is linear in what is reachable from t, and usually finds all victims. An abort that
-// raises a need, or lets a waiter join a lock's holders, requires another. In the worst case, the
-// work is therefore linear per victim.
+// One search is linear in what is reachable from t, and usually finds all victims. An abort
+// requires another search if it lets a waiter join a lock's holders, or raises a waiter's need: the
+// number of holders that keep it waiting for a semaphore. Either can break other cycles too. In the
+// worst case, the work is therefore linear per victim.
 func (m *Machine) abortVictims(t trigger) (aborted []string) {
 	explanations := maxExplained
 	if m.live != nil {
@@ -159,10 +160,10 @@ func (m *Machine) emitDeadlock(t trigger, victim *clientRecord, withCycle bool) 
 	})
 }
 
-// abort withdraws a victim's request. A plain client then loses its leases and its registration
-// (D5). A session may still be using its locks, so its leases are only revoked (N8). abort reports
-// whether a waiter joined a lock's existing holders as a result. If so, the caller must search for
-// the remaining victims again.
+// abort withdraws a victim's request. A client of a replayed log then loses its leases and its
+// registration (D5). A session may still be using its locks, so its leases are only revoked (N8).
+// abort reports whether a waiter joined a lock's existing holders as a result. If so, the caller
+// must search for the remaining victims again.
 func (m *Machine) abort(victim *clientRecord) (joined bool) {
 	const cause = lease.CauseDeadlockVictim
 	joined = m.withdraw(victim, cause)
@@ -179,9 +180,9 @@ func (m *Machine) abort(victim *clientRecord) (joined bool) {
 	return joined
 }
 
-// withdraw removes the queued request of c, if any, and advances that queue. Unless the request is
-// only moving, a set also releases the leases that it has taken. withdraw reports whether a waiter
-// joined existing holders as a result.
+// withdraw removes the queued request of c, if any, and advances that queue. A request for several
+// locks also releases those that it has taken, unless it is only moving to another queue. withdraw
+// reports whether a waiter joined existing holders as a result.
 func (m *Machine) withdraw(c *clientRecord, cause lease.Cause) (joined bool) {
 	if c.Waiting == "" {
 		return false

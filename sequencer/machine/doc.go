@@ -2,9 +2,10 @@
 // reads no clock, does no I/O and starts no goroutines, so the same log produces the same results
 // everywhere. The package is plumbing, with no compatibility promise.
 //
-// A [Machine] runs either the operations of a plain log ([NewPlain], [Machine.Do]) or the commands
-// of a live engine ([NewLive], [Machine.Apply]). It keeps the clock, the names and the deadlines.
-// The rest of the state belongs to its actors:
+// A [Machine] runs either a plain log, the timestamped operations without sessions that "lkactor
+// replay" reads ([NewPlain], [Machine.Do]), or the commands of a live engine, a running service
+// ([NewLive], [Machine.Apply]). It keeps the clock, the names and the deadlines. The rest of the
+// state belongs to its actors:
 //
 //	           ┌─▶ lock actors      one for each lock in use       package lockactor
 //	Machine ───┼─▶ client actors    one for each client in use     package clientactor

@@ -11,9 +11,10 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
-// This file manages the token floor: the counter at which a lock without a record starts. A store
-// remembers the highest token that it has seen, so tokens must not start again from 1 when the
-// service forgets an idle lock, starts afresh or is restored from a backup (E4).
+// This file manages the token floor: the token counter at which a lock starts if the machine has no
+// record of it. A store remembers the highest token that it has seen, so tokens must not start
+// again from 1 when the service forgets an idle lock, starts afresh or is restored from a backup
+// (E4).
 
 // AutoTokenFloor is the setting that derives the token floor of new state from the clock (E4). It
 // is never logged itself; see [ClockTokenFloor].
@@ -47,7 +48,8 @@ func CheckTokenFloor(floor lease.Token) *pb.Error {
 	return nil
 }
 
-// raiseFloor applies a configured floor, which unlike a drop also raises the existing records.
+// raiseFloor applies a configured floor. Dropping an idle lock's record raises only the floor, but
+// this also raises the counters of the existing locks.
 func (m *Machine) raiseFloor(floor lease.Token) {
 	m.floor = max(m.floor, floor)
 	m.live.configuredFloor = max(m.live.configuredFloor, floor)
@@ -79,7 +81,8 @@ func (m *Machine) Recover(floor lease.Token) {
 			m.releaseLock(c.Waiting, lockactor.Release{Client: c.info, Cause: lease.CauseRevoked, DeferAdvance: true})
 		}
 	}
-	// The queues are empty, so this grants nothing. It releases the leases that sets have kept.
+	// The queues are empty, so this grants nothing. It releases the leases that requests for
+	// several locks had taken while they waited.
 	m.giveTurns()
 	for c := range m.clients.all {
 		m.revokeAll(c, lease.CauseRevoked)

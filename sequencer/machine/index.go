@@ -8,11 +8,15 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
+// This file indexes locks and sessions for listing, and chooses the idle locks to forget. The
+// machine keeps a record of each lock for its token counter. Without dropping the least recently
+// used ones, its memory would grow with every name ever used.
+
 const (
 	// keptIdleLocks is the number of recently used idle records that are never dropped (E4).
 	keptIdleLocks = 10_000
 	// One command drops between minDrop and maxDrop records. maxDrop is large enough to keep up
-	// even if every call in a proposal leaves a lock idle.
+	// even if every call in a log entry leaves a lock idle.
 	minDrop = 256
 	maxDrop = 4096
 
@@ -22,7 +26,7 @@ const (
 // A lockIndex classifies the locks of a live machine, so that listing and dropping them does not
 // require a scan.
 type lockIndex struct {
-	listed    *btree.BTreeG[string] // those that are in use or have a size
+	listed    *btree.BTreeG[string] // those that are in use or have a pool size
 	contended *btree.BTreeG[string]
 	sized     *btree.BTreeG[string]
 	droppable *list.List // of *lockRecord, least recently used first

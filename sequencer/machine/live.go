@@ -10,10 +10,12 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
-// This file is the entry point for the commands of a live engine. Every member applies the same
-// commands, so nothing here may depend on a local setting, clock or map order.
+// This file is the entry point for the commands of a live engine, that is, a running service. Every
+// member applies the same commands, so nothing here may depend on a local setting, clock or map
+// order.
 
-// liveState is the part of a Machine that plain logs do not need.
+// liveState is the part of a Machine that replaying a plain log, which has no sessions, does not
+// need.
 type liveState struct {
 	version  uint32     // the cluster version in force
 	applied  uint64     // the number of commands applied
@@ -21,8 +23,9 @@ type liveState struct {
 	epoch    *time.Time // see Machine.Epoch
 	user     string     // the sender of the current command
 
-	// configuredFloor is the highest floor from a setting or a restore. Machine.floor cannot tell
-	// whether a setting has been applied, because drops raise it too (E4).
+	// configuredFloor is the highest token floor from a setting or a restore; see floor.go.
+	// Machine.floor cannot tell whether a setting has been applied, because dropping idle locks
+	// raises it too (E4).
 	configuredFloor lease.Token
 
 	lastNumber uint64 // the last arrival number (N15)
@@ -67,7 +70,8 @@ func (s *liveState) trackWait(e *lease.Event) {
 	}
 }
 
-// nextNumber returns a new arrival number (N15).
+// nextNumber returns a new arrival number. Queues are ordered by these numbers, so a request for
+// several locks keeps its seniority when it moves to another queue (N15).
 func (m *Machine) nextNumber() uint64 {
 	m.live.lastNumber++
 	return m.live.lastNumber
@@ -189,7 +193,8 @@ func (m *Machine) changeStore(lock, key string, token lease.Token, command any) 
 		return nil, request.Invalid("token", "%d was never issued for lock %q, whose last token is %d",
 			token, lock, l.LastToken)
 	}
-	// A rejected write must not create a record. Without one, only the floor itself is accepted.
+	// A rejected write must not create a record of the lock. For a lock without one, the last token
+	// and the highest accepted token both equal the floor, so only that token is accepted.
 	if m.locks.get(lock) == nil && token < m.floor {
 		return nil, m.rejectWrite(l, key, token, command)
 	}

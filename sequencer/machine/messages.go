@@ -123,7 +123,8 @@ func (m *Machine) acquireLock(l *lockRecord, cmd lockactor.Acquire) lockactor.Re
 
 func (m *Machine) grantTurn(l *lockRecord) { m.commandLock(l, &lockactor.GrantTurn{Now: m.now}) }
 
-// startLease makes the TTL and the minimum hold of a set's lease count from now (N15).
+// startLease makes the TTL and the minimum hold of a lease count from now. It is for a set, an
+// acquire of several locks, that has just been granted the last of them (N15).
 func (m *Machine) startLease(c *clientRecord, claim lease.Claim) {
 	m.changeEntry(claim.Lock, &lockactor.Start{Now: m.now, Client: c.info, TTL: claim.TTL, MinHold: claim.MinHold})
 }
@@ -279,7 +280,8 @@ func (m *Machine) refuse(c *clientRecord, l *lockRecord) {
 	m.reportRefusal(c, l)
 }
 
-// isBusy reports whether a plain client may not acquire a lock (C1).
+// isBusy reports whether a client of a replayed log may not acquire a lock, because it is waiting
+// or already holds that lock (C1).
 func (m *Machine) isBusy(c *clientRecord, lock string) bool {
 	if c.actor == nil {
 		return false
@@ -351,7 +353,8 @@ func (m *Machine) placeCausesDeadlock(c *clientRecord) bool {
 	return ask[bool](&m.graph, m.graph.actor, &deadlock.PlaceCausesDeadlock{Waiter: c.info})
 }
 
-// findCircular returns the circular holders of the named locks, and of those that they lead to.
+// findCircular returns the circular holders of the named locks, and of the locks that they lead to.
+// Such a holder waits for its own semaphore's queue, without being deadlocked.
 func (m *Machine) findCircular(locks []string) deadlock.Circular {
 	command := new(deadlock.FindCircular)
 	for _, name := range locks {

@@ -13,7 +13,7 @@ import (
 )
 
 // This file builds the response to an acquire from the current state, and not from what the command
-// did. The first response, a retry and a parked poll can therefore share it.
+// did. The first response, a retry and a long poll that ends later can therefore share it.
 
 // viewAt returns a converter for the response to a request with the given timestamp.
 func (m *Machine) viewAt(at lease.Instant) wire.View {

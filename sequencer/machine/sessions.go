@@ -176,7 +176,7 @@ func (m *Machine) reportRefusal(c *clientRecord, l *lockRecord) {
 	}
 	isPaused := func(claim lease.Claim) bool { return claim.Lock == l.name && l.Size.Pauses(&claim.Options) }
 	var oldest *lease.Entry
-	// A refusal that a pause has caused must not make a holder look hung.
+	// If an admin has paused the pool, the refusal must not make a holder look hung.
 	if l.Holders > 0 && !slices.ContainsFunc(c.Session.Last.Claims, isPaused) {
 		oldest = &m.describeLock(l, lockactor.Describe{MaxHolders: 1}).Holders[0]
 	}
@@ -250,7 +250,7 @@ func (m *Machine) revoke(req *pb.RevokeRequest) *pb.Response {
 	if held := m.findHolder(l, token); held != nil {
 		c := m.clients.at(held.Client.Index)
 		m.revokeLease(c, l.name, lease.CauseRevoked)
-		m.releaseAbandoned() // the lease of a set that is still waiting ends at once (N15)
+		m.releaseAbandoned() // if its acquire still awaits other locks, the lease ends at once (N15)
 		if revoked := m.leaseOf(c, l.name); revoked != nil {
 			resp.Lease = m.viewAt(m.now).Lease(revoked)
 		}

@@ -27,8 +27,8 @@ import (
 //	             └────── move ◀──────┘
 //
 // A set keeps its arrival number when it moves, so it goes ahead of the requests that came later.
-// Even so, its locks might never be free at the same instant. After maxMoves it therefore keeps: it
-// takes its locks in order, and holds them while it waits for the next.
+// Even so, its locks might never be free at the same instant. After maxMoves it therefore starts to
+// keep its locks: it takes them in order, and holds them while it waits for the next.
 //
 // A turn is not taken when the lock reports it, but put on an agenda. The end of each command works
 // through the agenda, oldest set first. One release can free several locks, and otherwise the names
@@ -116,7 +116,8 @@ func (m *Machine) advanceSet(c *clientRecord) {
 	}
 }
 
-// findDone returns the first claim whose value is recorded as done, or nil (N14).
+// findDone returns the first claim whose work has already succeeded for its Once value, or nil
+// (N14).
 func (m *Machine) findDone(set *clientactor.LastAcquire) *lease.Claim {
 	for i := range set.Claims {
 		claim := &set.Claims[i]
@@ -202,9 +203,10 @@ func (m *Machine) requestClaim(c *clientRecord, claim *lease.Claim) {
 		return
 	}
 
-	// A low limit in the middle of a semaphore's queue holds up those behind it (N11). That can close
-	// a deadlock among other sessions, none of which has done anything to cause it. A request with a
-	// version is either last or replaces another exclusive one, and so holds up no others.
+	// A low limit in the middle of a semaphore's queue holds up those behind it (N11). That can
+	// close a deadlock among other sessions, none of which has done anything to cause it, so the
+	// set goes to the end of the queue instead. A request with a version is either last or replaces
+	// another exclusive one, and so holds up no others.
 	if claim.Latest == 0 && m.placeCausesDeadlock(c) {
 		m.releaseLock(l.name, lockactor.Release{Client: c.info, Cause: lease.CauseMoved, DeferAdvance: true})
 		cmd.Number = m.nextNumber()

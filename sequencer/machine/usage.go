@@ -41,7 +41,7 @@ type SessionSummary struct {
 	LastClaims int    // the number of locks in that acquire
 	Leases     int
 	Awaited    int // the leases that its queued request lacks, or 0 if it has none
-	Remembered int // what its last set adds to Usage.Leases besides those two, until the next acquire
+	Remembered int // what an acquire of several locks adds beyond those two; see quotaLeases
 }
 
 // Session returns the summary of a session in a live machine, and reports whether the session is
@@ -97,9 +97,9 @@ func (m *Machine) StoreGrowth(lock, key, value string) int {
 	return storedSize(lock, 1, len(key)+len(value))
 }
 
-// RecordGrowth returns the number of bytes that a lock needs to record a version and a value,
-// either of which may be zero. It also returns the user who would be charged if requester caused
-// that (N14).
+// RecordGrowth returns the number of bytes that a lock needs to record the version of a job's work
+// (latest) and the value for which it has succeeded (once). Either may be zero. It also returns the
+// user who would be charged if requester caused that (N14).
 func (m *Machine) RecordGrowth(lock, requester string, latest int64, once string) (growth int, payer string) {
 	payer = m.peekLock(lock).recordPayer(requester)
 	if once != "" {
@@ -115,8 +115,9 @@ func (m *Machine) RecordGrowth(lock, requester string, latest int64, once string
 	return growth, payer
 }
 
-// recordPayer returns the user to charge for a record that requester causes. Unlike a write, a
-// record does not move the lock's other values to the requester's quota (N14).
+// recordPayer returns the user to charge for a version or a once value that requester makes the
+// lock record. Unlike a write, that does not move the lock's other values to the requester's quota
+// (N14).
 func (l *lockRecord) recordPayer(requester string) string {
 	if l.storedBytes > 0 {
 		return l.storedBy
@@ -140,9 +141,9 @@ func (s *liveState) charge(user string, delta Usage) {
 	}
 }
 
-// quotaLeases returns what a session adds to Usage.Leases. A waiting set counts as all its locks,
-// because no quota is checked when it is granted. It goes on counting for as long as the session
-// remembers it, so that refused sets cannot fill the memory (N15).
+// quotaLeases returns what a session adds to Usage.Leases. A waiting set, an acquire of several
+// locks, counts as all of them, because no quota is checked when it is granted. It goes on counting
+// for as long as the session remembers it, so that refused sets cannot fill the memory (N15).
 func quotaLeases(s *clientactor.Summary) int {
 	n := s.Leases + s.Awaited()
 	if s.Session != nil && len(s.Session.Last.Claims) > 1 {

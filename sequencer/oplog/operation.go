@@ -14,6 +14,10 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
+// This file validates one entry of an operation log, [name, timestamp, arguments...], and decodes
+// it. An invalid entry does not end the log: it becomes an operation that fails, with a reason that
+// cites the rule in docs/reference/rules.md.
+
 // maxElements is the number of elements that are needed to validate an operation: a name, a
 // timestamp, four arguments, and one more to detect that there are too many.
 const maxElements = 7
@@ -182,8 +186,9 @@ func setInteger[T ~int64](dst *T, text string, lo, hi int64) (problem string) {
 // isNumber reports whether a JSON value is a number, which its first byte shows.
 func isNumber(text string) bool { return jsontext.Value(text[:1]).Kind() == jsontext.KindNumber }
 
-// setTemplate decodes the template of a repeat (R3). A template is allowed to be an invalid
-// operation, in which case every run fails.
+// setTemplate decodes the template of a repeat (R3): the operation, without a timestamp, that the
+// repeat runs many times. A template is allowed to be an invalid operation, in which case every run
+// fails.
 func setTemplate(dst *plain.Operation, text string) (problem string) {
 	elements := firstElements(text)
 	if text[0] != '[' || len(elements) == 0 {

@@ -1,6 +1,7 @@
 // Package query answers the read-only requests about the current state of a live engine: locks,
-// sessions, wait chains and root blockers. It hides what the user may not see, and bounds the work
-// of each request. The package is plumbing, with no compatibility promise.
+// sessions, the chains of sessions that wait for each other, and the blockers at the ends of those
+// chains. It hides what the user may not see, and bounds the work of each request. The package is
+// plumbing, with no compatibility promise.
 //
 // It reads the state through a [machine.Reader], so a query cannot affect the result of a command.
 package query
@@ -21,7 +22,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
-// maxChainLinks is the maximum length of a wait chain.
+// maxChainLinks is the maximum length of a wait chain, which leads from a waiting session to the
+// holders of its lock, then to the holders of the locks that those await, and so on.
 const maxChainLinks = 100
 
 // Answer answers a valid query about the state, as the user may see it. Remaining times are

@@ -15,10 +15,10 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// This file finds the root blockers for GetStats: the sessions, minimum holds and pauses at the
-// ends of the wait chains, ranked by the longest wait behind them. The sequencer serves nothing
-// else in the meantime, so the survey examines a bounded part of the state, beginning with the
-// oldest waits.
+// This file finds the root blockers for GetStats: the sessions, minimum holds and paused pools that
+// hold others up without waiting themselves. They are ranked by the longest wait behind them,
+// directly or through other sessions. The sequencer serves nothing else in the meantime, so the
+// survey examines a bounded part of the state, beginning with the oldest waits.
 
 // maxSurveyed limits the locks and holders that GetStats examines, and so the time for which it
 // delays other requests.
@@ -68,7 +68,7 @@ func (v *view) getStats() *pb.Response {
 
 // surveyOrigins returns the visible locks at which a survey starts. If it leaves any out, it
 // returns more than the survey can examine. The locks of the oldest requests come first, so that a
-// stuck job is found however many busy locks there are.
+// hung job is found however many busy locks there are.
 func (v *view) surveyOrigins(oldest []string) []string {
 	origins := slices.DeleteFunc(oldest, func(lock string) bool { return !v.sees(lock) })
 	limit := len(origins) + maxSurveyed + 1
@@ -195,7 +195,7 @@ func (s *survey) visitHolders(q *queue, holders []lease.Entry) {
 	isRoot := func(holder lease.Entry) bool { return s.blockerOf(holder.Client).root }
 	limit := min(maxExtraHolders-s.extraHolders, q.lock.Holders)
 	if limit > len(holders) && !slices.ContainsFunc(holders, isRoot) {
-		// The first holders are all waiting, so the one that is stuck may be further down.
+		// The first holders are all waiting, so the one that holds them up may be further down.
 		holders = s.describeWithoutCircular(q.lock, limit).Holders
 		s.examined += len(holders)
 		s.extraHolders += len(holders)

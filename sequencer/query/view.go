@@ -42,7 +42,8 @@ func (v *view) describe(l machine.LockInfo, query lockactor.Describe) *lockactor
 	return v.state.Describe(l.Name, query)
 }
 
-// isQueuePaused reports whether a pause holds up the first waiter of a contended lock.
+// isQueuePaused reports whether the first waiter of a contended lock is held up because an admin
+// has set the pool's size to 0.
 func (v *view) isQueuePaused(l machine.LockInfo) bool {
 	return l.Size.Paused() && l.Size.Pauses(&v.describe(l, lockactor.Describe{MaxWaiters: 1}).Waiters[0].Options)
 }

@@ -51,7 +51,7 @@ const (
 	// only the sender's own sessions (N1). A user who loses the role on one prefix can therefore
 	// still release the locks under it.
 	anyPrefix scope = iota
-	// itsLock is the lock that the request names, or every lock of a set.
+	// itsLock is the lock that the request names, or all of them if it names several.
 	itsLock
 	// allLocks is the empty prefix.
 	allLocks

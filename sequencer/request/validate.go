@@ -14,6 +14,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file checks the arguments of each kind of request. Every member repeats the checks when it
+// applies a logged command, so they must give the same result everywhere.
+
 // These bounds are part of the rules, so changing one needs a new cluster version.
 const (
 	DefaultSessionTTL = 15 * time.Second
@@ -61,7 +64,7 @@ func validateAcquire(r *pb.AcquireRequest) *pb.Error {
 		checkNonNegative("poll_timeout", r.GetPollTimeout()))
 }
 
-// checkClaims accepts a request without any lock or option, because that may be a retry (N15).
+// checkClaims accepts a request without any lock or option, because a retry may omit them (N15).
 func checkClaims(r *pb.AcquireRequest) *pb.Error {
 	hasOwnClaim := r.GetLock() != "" || hasOptions(r)
 	switch {

@@ -17,13 +17,13 @@ const (
 	// change. A session with a short TTL, or one that is late after an outage, is never delayed.
 	MinRemainingForHold = 32 * 2 * KeepAliveHold
 
-	// maxHeldCost limits the held keepalives, so that they always fit in one proposal together with
-	// the request that ends their wait.
+	// maxHeldCost limits the held keepalives, so that they always fit in one log entry together
+	// with the request that ends their wait. See cost.go for the unit.
 	maxHeldCost = maxLaneCost / 2
 )
 
-// tryToHold holds back a keepalive that has joined its lane, if it can wait. It returns the instant
-// by which the call must be proposed.
+// tryToHold holds back a keepalive that has joined its lane, one of its user's queues, if it can
+// wait. It returns the instant by which the call must be proposed.
 func (q *Queue) tryToHold(call *Call) lease.Instant {
 	now := q.config.Now()
 	session, ok := q.machine.Session(call.Request.GetKeepAlive().SessionId)

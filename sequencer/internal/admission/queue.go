@@ -13,7 +13,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
-// inFlightBytes limits the total size of a lane's calls, to Quota.InFlight times this many bytes.
+// inFlightBytes limits the total size of the calls in a lane, one of a user's queues, to
+// Quota.InFlight times this many bytes.
 const inFlightBytes = 4 << 10
 
 // Config configures a [Queue].
@@ -28,7 +29,8 @@ type Config struct {
 	OnLimit func(user string, err *pb.Error)
 }
 
-// A Queue holds the calls that wait for a proposal. It is not safe for concurrent use.
+// A Queue holds the calls that wait for a proposal, the batch that the leader logs next. It is not
+// safe for concurrent use.
 //
 // Calls wait in lanes, four per user. Every lane with calls gets an equal share of the next
 // proposal, so a call never waits for the backlog of another lane:
@@ -146,8 +148,9 @@ func (q *Queue) bindAccount(call *Call) *account {
 // laneFor returns the lane in which a call waits. The calls that renew or end something have a lane
 // of their own, so that a backlog of the user's other calls cannot make a session expire.
 //
-// Polls, and the keepalives of sessions without leases, must not wait behind new work either. But
-// there may be thousands of them, so they are kept apart from the sessions with a lease to lose.
+// Polls, which are the retries of an acquire, and the keepalives of sessions without leases, must
+// not wait behind new work either. But there may be thousands of them, so they are kept apart from
+// the sessions with a lease to lose.
 func (q *Queue) laneFor(call *Call) *lane {
 	req := call.Request
 	switch {
@@ -242,8 +245,8 @@ func (q *Queue) Postpone(calls []*Call) {
 	}
 }
 
-// Finish stops counting a call as in flight, because it is being answered or parked. It does
-// nothing if the call is not in flight.
+// Finish stops counting a call as in flight, because it is being answered or has become a long
+// poll. It does nothing if the call is not in flight.
 func (q *Queue) Finish(call *Call) {
 	if l := call.lane; l != nil {
 		call.lane = nil

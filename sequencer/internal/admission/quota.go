@@ -13,8 +13,8 @@ import (
 // This file checks the quotas. The leader does that before it logs a request, because quotas are
 // local settings, and must not change the result of a logged command.
 
-// A reservation counts what the commands of one proposal may add to the state. It ignores what
-// they may free, so a request can be rejected slightly below a limit.
+// A reservation counts what the commands of one proposal, the batch that is logged next, may add to
+// the state. It ignores what they may free, so a request can be rejected slightly below a limit.
 type reservation struct {
 	usage    map[string]machine.Usage    // by user
 	acquires map[string]reservedAcquires // by session ID
@@ -116,9 +116,10 @@ func (q *Queue) reserveAcquire(r *reservation, user *account, req *pb.AcquireReq
 	}
 	growth := claims
 	if reserved.count == 0 {
-		growth -= session.Remembered // the session forgets its last set
+		growth -= session.Remembered // a new acquire frees what the last one still counts for
 	}
-	// Check even if the usage does not grow, or sets could leave any number of minimum holds.
+	// Check even if the usage does not grow, or repeated acquires of several locks could leave any
+	// number of minimum holds.
 	if q.machine.Usage(user.name).Leases+r.usage[user.name].Leases+growth > user.quota.Leases {
 		return access.QuotaFullError("leases", user.quota.Leases)
 	}
@@ -129,7 +130,8 @@ func (q *Queue) reserveAcquire(r *reservation, user *account, req *pb.AcquireReq
 	return nil
 }
 
-// reserveRecords reserves the room for a version and a value, either of which may be zero (N14).
+// reserveRecords reserves the room in a lock's store for the version of a job's work (latest) and
+// the value that it will mark as done (once). Either may be zero (N14).
 func (q *Queue) reserveRecords(r *reservation, user *account, lock string, latest int64, once string) *pb.Error {
 	if latest == 0 && once == "" {
 		return nil

@@ -9,9 +9,12 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
-// maxReadBytes limits the responses to one user's queries in a round, which lasts from one proposal
-// to the next. A query can be postponed at any time, so unlike a command it needs no estimate, and
-// is charged afterwards for what it returned.
+// This file limits each user's queries and watches. The sequencer answers them between commands, so
+// one user's reads could otherwise delay the locks of all others.
+
+// maxReadBytes limits the responses to one user's queries in a round, which lasts from one batch of
+// commands to the next. A query can be postponed at any time, so unlike a command it needs no
+// estimate, and is charged afterwards for what it returned.
 const maxReadBytes = wire.MaxPageBytes
 
 // MayBypass reports whether a new call may be answered without being added to the queue. That is so
@@ -45,7 +48,8 @@ func (q *Queue) ChargeRead(call *Call, resp *pb.Response, cost int) {
 // applied.
 func (q *Queue) NextRound() { q.round++ }
 
-// MayWatch reports whether the user of a ListEvents call may park another one.
+// MayWatch reports whether the user of a ListEvents call may have another one parked, that is, held
+// as a long poll.
 func (q *Queue) MayWatch(call *Call) bool { return call.account.watches < call.account.quota.Watches }
 
 // StartWatch counts a ListEvents call as parked until [Queue.EndWatch]. If its user is at the

@@ -1,5 +1,6 @@
-// Package polls parks the sequencer's long polls: an Acquire until its request leaves the lock's
-// queue (A2), and a ListEvents until there is a matching event (A4).
+// Package polls parks the sequencer's long polls, that is, it holds back their responses: that of
+// an Acquire until its request leaves the lock's queue (A2), and that of a ListEvents until there
+// is a matching event (A4).
 //
 // Polls exist only on the leader and are not replicated. After a leader change, the client repeats
 // its call.
@@ -137,8 +138,9 @@ func (t *Table) Observe(e *lease.Event) {
 	}
 }
 
-// WakeAcquires answers the acquires whose requests have left their queues, except for sets
-// that have gone on to another. Waking those would cost a request for each move (N15).
+// WakeAcquires answers the acquires whose requests have left their queues, except for those that
+// name several locks and have moved to another lock's queue. Waking those would cost a request for
+// each move (N15).
 func (t *Table) WakeAcquires() {
 	for _, p := range t.decided {
 		if p.call == nil {
@@ -169,7 +171,8 @@ func (t *Table) WakeWatches() {
 	}
 }
 
-// Behind reports whether [Table.WakeWatches] has left watches with new events for the next round.
+// Behind reports whether [Table.WakeWatches] has left watches with new events unanswered, because
+// their users have read their share until the next batch of commands.
 func (t *Table) Behind() bool { return t.behind }
 
 // Answer answers a poll with the current state, unless it has already been answered.

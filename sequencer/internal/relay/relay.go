@@ -22,8 +22,8 @@ type Config struct {
 	Forward func([]*admission.Call) bool
 	// Accept takes a call that Forward did not.
 	Accept func(*admission.Call)
-	// OnBatchDone is called on any goroutine once the leader has answered or parked all calls of a
-	// batch. The relay's owner must then call [Relay.Resume].
+	// OnBatchDone is called on any goroutine once the leader has answered each call of a batch, or
+	// parked it as a long poll. The relay's owner must then call [Relay.Resume].
 	OnBatchDone func()
 }
 
@@ -43,7 +43,8 @@ func (r *Relay) Busy() bool { return r.busy }
 
 // Add forwards a call after the earlier ones, or rejects it if the queue is full.
 func (r *Relay) Add(call *admission.Call) {
-	// A keepalive may be held back (N2), and must not delay the requests behind it.
+	// A keepalive may be held back to share a log entry (N2), and must not delay the requests
+	// behind it.
 	if call.Request.GetKeepAlive() != nil && r.config.Forward([]*admission.Call{call}) {
 		return
 	}

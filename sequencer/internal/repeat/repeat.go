@@ -1,5 +1,6 @@
 // Package repeat expands the template of a repeat, the operation of a plain log that runs another
-// many times with placeholders such as {i} in its strings.
+// many times with placeholders such as {i} in its strings. A plain log is the list of operations
+// that "lkactor replay" runs.
 package repeat
 
 import (

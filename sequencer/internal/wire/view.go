@@ -9,10 +9,11 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// A View converts the leases of a live machine, whose times are relative to a request.
+// A View converts leases to protobuf messages. The machine stores instants, but a response has
+// durations, such as the time that remains, so the conversion depends on when the request was made.
 type View struct {
 	// At is the timestamp of the request being answered, from which remaining times are measured
-	// (N4). For a parked call it may be earlier than Now, and for an unlogged read it may be later.
+	// (N4). For a long poll it may be earlier than Now, and for an unlogged read it may be later.
 	At lease.Instant
 	// Now is the machine's clock.
 	Now lease.Instant
@@ -29,7 +30,7 @@ func (v View) Until(t lease.Instant) *durationpb.Duration {
 
 // Since returns the time that has passed since t.
 func (v View) Since(t lease.Instant) *durationpb.Duration {
-	// For a parked call, t may be after v.At, which would make the result negative.
+	// For a long poll, t may be after v.At, which would make the result negative.
 	now := max(v.At, v.Now)
 	return durationpb.New(time.Duration(now.Sub(t)))
 }
