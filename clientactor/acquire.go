@@ -62,8 +62,8 @@ func (c *ClientState) acquire(req *Acquire) (Verdict, error) {
 }
 
 // compareClaims defines the order in which a set, an acquire of several locks, takes them.
-// Semaphores come last, the largest at the very end, so that a set that keeps its locks occupies no
-// slot while it waits for an ordinary lock.
+// Semaphores come last, the largest at the very end, so that a set that holds some locks while it
+// awaits the rest occupies no slot while it waits for an ordinary lock.
 func compareClaims(a, b lease.Claim) int {
 	return cmp.Or(cmp.Compare(a.Limit, b.Limit), strings.Compare(a.Lock, b.Lock))
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/slicemap"
 )
 
-// A ClientState is the state machine of one client. The zero value is a plain client that holds
-// nothing. A ClientState is not safe for concurrent use.
+// A ClientState is the state machine of one client. The zero value is a plain client, one without a
+// session, that holds nothing. A ClientState is not safe for concurrent use.
 type ClientState struct {
 	// Leases are stored by lock name. Revoked ones have their own map; see ListLeases.SkipRevoked.
 	leases  slicemap.Map[string, heldLease]
@@ -21,8 +21,9 @@ type ClientState struct {
 	session *SessionState // nil for a plain client and after the session ends
 }
 
-// A heldLease is a lease with the seq of the acquire that it was granted to. The seq is zero if
-// that is unknown, which it never is for the last acquire.
+// A heldLease is a lease with the sequence number of the acquire that it was granted to, so that
+// events about older leases do not change the status of the last acquire. After a Load, the seq of
+// those older leases is unknown and zero.
 type heldLease struct {
 	lease.Entry
 	seq uint64
@@ -138,7 +139,7 @@ func (c *ClientState) notify(e *lease.Event) (Verdict, error) {
 	case lease.EventWithdrawn:
 		c.waiting = ""
 	case lease.EventGranted:
-		if c.waiting == e.Lock { // a set takes its earlier locks while it is still queued
+		if c.waiting == e.Lock { // an acquire of several locks may take others while queued
 			c.waiting = ""
 		}
 		c.addLease(&e.Entry, seq)

@@ -5,7 +5,7 @@ import "github.com/leasekeeper/lkactor/lockactor/lease"
 // Load is the command that opens a session, or restores a client from a snapshot. It is invalid if
 // the client is in use, or if its fields contradict each other.
 type Load struct {
-	Session *SessionState // nil for a plain client; a new session needs only TTL and Deadline
+	Session *SessionState // nil without a session; a new one needs only TTL and Deadline
 	Leases  []lease.Entry
 	Waiting string // the lock that the client is queued for, if any
 }
@@ -18,8 +18,9 @@ type Notify struct {
 	Event lease.Event
 }
 
-// CheckBusy is the command that decides whether a plain client may acquire Lock (C1). The verdict
-// is Accepted or Busy.
+// CheckBusy is the command that decides whether a plain client, one without a session, may acquire
+// Lock. It may not while it waits for any lock or holds this one (C1). The verdict is Accepted or
+// Busy.
 type CheckBusy struct {
 	Lock string
 }
@@ -42,7 +43,7 @@ type Acquire struct {
 	Seq uint64
 	// Claims names each lock once, in any order. A retry may omit them.
 	Claims []lease.Claim
-	// Number is the arrival number of a new request (N15).
+	// Number is the arrival number of a new request, which orders it in every queue (N15).
 	Number uint64
 }
 

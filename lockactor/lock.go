@@ -26,7 +26,7 @@ type Lock struct {
 	deadlines deadlineHeap                           // the holders, ordered by deadline
 	minHold   *lease.Entry                           // the ended lease that blocks the lock (N10)
 	slots     slotSet                                // the semaphore slots in use (N11)
-	skips     skipIndex                              // the queued requests with a version or value
+	skips     skipIndex                              // the queued requests with Latest or Once
 
 	limit uint32      // see Summary.Limit
 	size  *lease.Size // replaces the limits of the requests, unless it is nil (N16)
@@ -228,7 +228,7 @@ func (l *Lock) isFree(o *lease.Options, number uint64) bool {
 }
 
 // advance grants requests from the head of the queue while they are compatible (Q3). It stops at a
-// set, whose other locks may be busy.
+// set, a request for several locks, because the others may be busy.
 func (l *Lock) advance(now lease.Instant, r *Response) {
 	wasHeld := l.holders.Len() > 0
 	for n := l.queue.First(); n != nil && !n.InSet() && l.compatible(&n.Options); n = l.queue.First() {
@@ -267,8 +267,8 @@ func (l *Lock) grant(n *node, now lease.Instant, r *Response) *lease.Event {
 	return granted
 }
 
-// resize changes the size for all requests that are still to be granted. The holders stay, even if
-// there are now too many.
+// resize sets or removes the lock's size, the number of slots that overrides the limit of all
+// requests that are still to be granted. The holders stay, even if there are now too many.
 func (l *Lock) resize(c *Resize, r *Response) {
 	l.size = nil
 	if c.Slots != nil {

@@ -24,8 +24,9 @@ type Unload struct{}
 // Acquire is the command that grants or queues a request (Q1). It fails if Options.NoWait or
 // Options.MaxQueue prevents queueing. It is invalid if Client already holds or awaits the lock.
 //
-// A request that is done or outdated is queued and withdrawn at once. One that replaces others is
-// queued before they are withdrawn (N13, N14).
+// A request is queued and withdrawn at once if its Options.Once is marked as done, or its
+// Options.Latest is below a version that is queued or recorded. A request with a higher version
+// replaces the queued ones, and is queued before they are withdrawn (N13, N14).
 type Acquire struct {
 	Now     lease.Instant
 	Client  *lease.ClientInfo
@@ -33,14 +34,15 @@ type Acquire struct {
 	// Number is the request's arrival number, which no queued request may have. The request goes
 	// ahead of those with higher numbers. Zero puts it behind all others.
 	Number uint64
-	// SetSize and SetSince are set if the request is part of a set: the number of its locks, and
-	// when it arrived. Once queued, a set is granted only by [GrantTurn] (N15).
+	// SetSize and SetSince apply if the request is part of a set, an acquire of several locks. They
+	// are the number of those locks, and when the set arrived. Once queued, a set is granted only
+	// by [GrantTurn] (N15).
 	SetSize  uint16
 	SetSince lease.Instant
 }
 
-// GrantTurn is the command that grants the lock to the set of [Summary.Turn], and then advances the
-// queue (N15). It is invalid if no set has its turn.
+// GrantTurn is the command that grants the lock to the set at the head of the queue (see
+// [Summary.Turn]), and then advances the queue (N15). It is invalid if no set has its turn.
 type GrantTurn struct {
 	Now lease.Instant
 }
@@ -116,15 +118,17 @@ type Delete struct {
 	Token lease.Token
 }
 
-// MarkDone is the command that records Value, withdraws the requests for it, and then advances the
-// queue (N14). It fails if Token is stale, unless Value is already recorded.
+// MarkDone is the command that records that the work for Value has succeeded, withdraws the
+// requests that have it as Options.Once, and then advances the queue (N14). It fails if Token is
+// stale, unless Value is already recorded.
 type MarkDone struct {
 	Now   lease.Instant
 	Value string
 	Token lease.Token
 }
 
-// Resize is the command that stores or removes the lock's size, and then advances the queue (N16).
+// Resize is the command that stores or removes the lock's size, and then advances the queue. A size
+// overrides the limit of every request for a semaphore slot (N16).
 type Resize struct {
 	Now   lease.Instant
 	Slots *uint32 // nil removes the size

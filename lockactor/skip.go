@@ -9,8 +9,9 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/record"
 )
 
-// This file has the two rules by which a lock skips a request: a higher version replaces it (N13),
-// or its value is done (N14).
+// This file has the two rules by which a lock skips a request. A request can state the version of
+// its work (Latest), and is replaced by one with a higher version (N13). It can also state a value
+// such as a date (Once), and is done if the work has already succeeded for that value (N14).
 
 // A skipIndex finds the queued requests that a version or a value affects, without walking the
 // queue. The zero value is empty.
@@ -139,7 +140,8 @@ func (l *Lock) replace(n *node, now lease.Instant, r *Response) {
 	l.enqueue(n)
 }
 
-// recordVersion stores the version of a grant. It leaves the highest accepted token as it is.
+// recordVersion stores the version of a grant. It writes with the highest accepted token, so the
+// write cannot fail and that token does not change.
 func (l *Lock) recordVersion(version int64) {
 	l.store.Write(record.LatestKey, record.FormatVersion(version), l.store.Accepted())
 }

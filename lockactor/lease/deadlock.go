@@ -1,7 +1,7 @@
 package lease
 
 // A Wait is an edge of the wait-for graph: Waiter is queued for Lock, and Blocker holds that lock
-// or, only in a plain log, is queued ahead (D1, N8).
+// or, only in a log that "lkactor replay" runs, is queued ahead (D1, N8).
 type Wait struct {
 	Waiter  *ClientInfo
 	Lock    string
@@ -9,7 +9,8 @@ type Wait struct {
 	Mode    Mode  // of the blocker's lease or request
 	Token   Token // of the blocker's lease, or zero if it is queued
 	// StuckHolders is set if Lock is a semaphore, for which the waiter does not need every holder
-	// to leave. It is the number of holders that are stuck, including Blocker (N11).
+	// to leave. It is the number of holders that are stuck, including Blocker. A session is stuck
+	// if it is in a deadlock or blocked by one (N11).
 	StuckHolders uint32
 }
 

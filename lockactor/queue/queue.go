@@ -8,7 +8,7 @@ package queue
 //
 // Adding at either end and removing take constant time, unless the queue has an index. It builds
 // that when a method first needs it, and drops it when it is empty. Every method then takes
-// logarithmic time. Most queues, and nearly all those of plain logs, never pay for an index.
+// logarithmic time. Most queues, and nearly all those of replayed logs, never pay for an index.
 type Queue[T any] struct {
 	first, last *Element[T]
 	len         int
