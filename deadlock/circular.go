@@ -6,13 +6,16 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// findCircular returns the circular holders of the locks that are reachable from the given ones.
+// findCircular returns the circular holders of the locks that are reachable from the given ones. A
+// holder of a semaphore is circular if it waits, through other clients, for that semaphore's own
+// queue, although the queue can move without it. Such a cycle is no deadlock, so code that follows
+// waits must know where to stop.
 //
 // Within each group of locks that wait for each other, it works out the order in which their queues
-// can move. A queue moves in the first step if fewer holders than its first waiter's need wait
-// within the group. It moves in a later step if that is so without those whose queues have moved. A
-// holder is circular if it still waits within the group when the queue moves. In this example, P is
-// a semaphore of 2 and T is exclusive:
+// can move. A queue moves in the first step if the holders that wait within the group are too few
+// to keep its first waiter waiting. It moves in a later step if they are too few after discounting
+// the holders whose own queues have moved. A holder is circular if it still waits within the group
+// when the queue moves. In this example, P is a semaphore of 2 and T is exclusive:
 //
 //	1 ─▶ P ─┬─▶ 2 ─▶ T ─▶ 1       client ─▶ lock: waits for
 //	        └─▶ 3                 lock ─▶ client: is held by

@@ -49,7 +49,7 @@ func (g *Graph) explain(req *Explain) (*lease.Deadlock, error) {
 
 // An explainer searches the clients that are on cycles through the requester of the current search.
 type explainer struct {
-	stuck  *stuckSet // nil under the rule AnyCycle
+	stuck  *stuckSet // the waiters that can never be granted; nil under the rule AnyCycle
 	visits *uint64
 }
 

@@ -193,7 +193,8 @@ func (g *Graph) findVictims(req *FindVictims) ([]*lease.ClientInfo, error) {
 		return nil, err
 	}
 	if r.holds == 0 {
-		// No edge leads to r. Edges to waiters count only in a plain log, where r is last in its queue.
+		// No edge leads to r. Edges to waiters count only under the rule AnyCycle, where r is last
+		// in its queue.
 		return nil, nil
 	}
 	g.searchFrom(r, r.waitsFor)
@@ -305,7 +306,8 @@ func (c *clientNode) dequeue() {
 	c.waitsFor = nil
 }
 
-// withdraw dequeues c, and counts it if that raises a need.
+// withdraw dequeues c, and counts it if that raises another waiter's need: the number of holders
+// that keep that waiter waiting.
 func (g *Graph) withdraw(c *clientNode) {
 	if c.lowersNeed() {
 		g.summary.RaisedNeeds++

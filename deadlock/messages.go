@@ -24,12 +24,13 @@ type Remove struct {
 type Rule uint8
 
 const (
-	// AnyCycle is the rule of plain logs. A waiter has edges to the holders of its lock and to the
-	// waiters ahead of it, and every cycle is a deadlock (D1).
+	// AnyCycle is the rule of plain logs, which "lkactor replay" runs. A waiter has edges to the
+	// holders of its lock and to the waiters ahead of it, and every cycle is a deadlock (D1).
 	AnyCycle Rule = iota
-	// Stuck is the rule of live engines. It ignores the edges between waiters, so a client that is
-	// only queued ahead of a cycle is not a victim (N8). A cycle through a semaphore is a deadlock
-	// only if no holder that can still finish would resolve it (N11). The others stay in the graph.
+	// Stuck is the rule of a running service. It ignores the edges between waiters, so a client
+	// that is only queued ahead of a cycle is not a victim (N8). A cycle through a semaphore is a
+	// deadlock only if no holder that can still finish would resolve it (N11). The others stay in
+	// the graph.
 	Stuck
 )
 
@@ -45,9 +46,10 @@ type FindVictims struct {
 	Rule      Rule
 }
 
-// FindResizeVictims is like [FindVictims] under the rule Stuck, after the size of a lock has
-// changed (N16). A lower size lowers the need of the lock's waiters, so they may now depend on
-// holders that wait for them. It finds none if the lock is not in the graph.
+// FindResizeVictims is like [FindVictims] under the rule Stuck, after an admin has changed the
+// number of a semaphore's slots (N16). A lower size lowers each waiter's need, the number of
+// holders that keep it waiting, so the waiters may now depend on holders that wait for them. The
+// command finds no victims if the lock is not in the graph.
 type FindResizeVictims struct {
 	Lock int
 }
@@ -67,9 +69,9 @@ type Explain struct {
 type HasDeadlock struct{}
 
 // PlaceCausesDeadlock is the query whether Waiter, which has just joined a queue ahead of others,
-// has lowered the need of one of them and left a session stuck (N15). Waiter need not be on that
-// cycle, so [FindVictims] would not find it. The response is a bool. The query is invalid unless
-// Waiter is queued.
+// has lowered the need of one of them and so left a session in a deadlock (N15). Waiter need not be
+// on that cycle, so [FindVictims] would not find it. The response is a bool. The query is invalid
+// unless Waiter is queued.
 type PlaceCausesDeadlock struct {
 	Waiter *lease.ClientInfo
 }

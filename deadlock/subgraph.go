@@ -1,7 +1,9 @@
 package deadlock
 
 // A subgraph is a copy of some locks and of their holders that are waiting. Unlike the graph, its
-// edges can be followed in both directions. Locks and waiters refer to each other by their indexes.
+// edges can be followed in both directions, which the searches of stuck.go and circular.go need:
+// when a waiter can finish, they go on to the waiters of the locks that it holds. Locks and waiters
+// refer to each other by their indexes.
 type subgraph struct {
 	locks   []subLock
 	waiters []subWaiter
