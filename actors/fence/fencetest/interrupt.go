@@ -9,6 +9,9 @@ import (
 	"github.com/leasekeeper/lkactor/actors/fence"
 )
 
+// This file checks that a write that is canceled or crashes partway never leaves the new value with
+// the old token, which would let a stale writer overwrite it.
+
 // maxSteps limits the number of points at which one write is interrupted.
 const maxSteps = 1000
 

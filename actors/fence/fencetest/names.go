@@ -10,6 +10,9 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
+// This file checks how a store treats scopes, keys and values: it must keep distinct ones apart,
+// and reject invalid ones.
+
 // unusualNames are valid and distinct, but a careless store rejects or confuses some of them.
 var unusualNames = []string{
 	// Case, padding and C strings.

@@ -9,6 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// remoteType returns the type of the file system at path if it is a network or FUSE one, and
+// otherwise "". Those do not guarantee the flock, rename and fsync that publishing relies on.
 func (posix) remoteType(path string) (string, error) {
 	var stat unix.Statfs_t
 	if err := unix.Statfs(path, &stat); err != nil {

@@ -13,6 +13,9 @@ import (
 	"github.com/leasekeeper/lkactor/actors/fence"
 )
 
+// This file checks the name under which a job publishes, so that a publication cannot leave the
+// root, change the package's own state, or replace a directory or a link that it did not create.
+
 // hiddenDir is the directory below the root that holds the package's state.
 const hiddenDir = ".fence"
 

@@ -10,6 +10,9 @@ import (
 	"github.com/leasekeeper/lkactor/actors/fence"
 )
 
+// This file binds each published name to the first scope that publishes it. The tokens of different
+// scopes are not comparable, so fencing could not order two scopes' writes to one name.
+
 // ownerLink returns the path of the symbolic link that records the owner of name. The link points
 // to the owning scope's directory.
 func (p *Publisher) ownerLink(name string) string {

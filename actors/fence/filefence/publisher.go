@@ -159,7 +159,8 @@ func wrapError(scope string, err error) error {
 }
 
 // commit compares the token, records it and renames the output, all under the scope's lock (P2).
-// Steps that are likely to fail come before the token is recorded.
+// Steps that are likely to fail come before the token is recorded. The rename comes last, because
+// after a crash, new output with the old token would let a stale job replace it.
 func (p *Publisher) commit(
 	ctx context.Context, scope string, token fence.Token, name string, s *stage, out output,
 ) error {

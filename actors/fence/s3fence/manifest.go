@@ -32,7 +32,9 @@ const (
 	maxManifestBytes = 64 << 10
 )
 
-// A manifest points to the current version. The zero value stands for a missing manifest.
+// A manifest is the object that points to the current version. Publishing replaces it with a
+// conditional PUT, which makes the token check and the switch one atomic step. The zero value
+// stands for a missing manifest.
 type manifest struct {
 	Format   int         `json:"format"`
 	Scope    string      `json:"scope"`

@@ -38,8 +38,8 @@ type statements struct {
 	getValue string // parameters: scope, name
 }
 
-// A savepoint ends with its transaction, so releasing it fails if the callback ended the
-// transaction.
+// A savepoint ends with its transaction, so releasing it fails if the callback of Fence.Guard ended
+// the transaction.
 const (
 	setSavepoint     = `SAVEPOINT lkactor_guard`
 	releaseSavepoint = `RELEASE SAVEPOINT lkactor_guard`
