@@ -1,4 +1,5 @@
-// Package conformance tests the engine against the reference model, both inline and on actors. It
+// Package conformance tests the engine against the simple model in package reference, by running
+// the same logs through both. The engine runs once with plain function calls and once on actors. It
 // contains only tests. The package is plumbing, with no compatibility promise.
 //
 // The random logs are the same in every run. With the integration build tag, the tests run many

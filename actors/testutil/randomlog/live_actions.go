@@ -12,6 +12,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file has the random actions from which [Commands] builds a log. Each sends about one request
+// for a client. The setups at the end build large states that random actions would rarely reach.
+
 // actions lists everything but new acquires. The weights are relative, and add up to about 100.
 var actions = []struct {
 	weight int

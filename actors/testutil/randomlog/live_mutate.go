@@ -13,6 +13,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file gives requests boundary values, to test that the engine and the reference model accept
+// and reject the same ones.
+
 var boundaryDurations = []*durationpb.Duration{
 	{}, {Nanos: 1}, {Nanos: -1}, {Seconds: 1, Nanos: -1}, {Nanos: 1e9}, {Seconds: 1 << 35}, {Seconds: math.MaxInt64},
 	durationpb.New(time.Millisecond - 1), durationpb.New(time.Millisecond),

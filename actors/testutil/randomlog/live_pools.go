@@ -6,6 +6,12 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file generates the commands that resize a pool, that is, override the number of a
+// semaphore's slots. The size 0 pauses the pool. Most of the file is setups for the deadlocks that
+// a resize can cause, which random actions rarely reach. In them, a table is any other lock, inside
+// holds a slot, outside waits for one, and mover asks for a set of several locks. A set has its
+// turn when the lock at which it waits could be granted.
+
 // slotOf returns a claim on one slot of a semaphore.
 func slotOf(lock string, limit uint32) *pb.Claim {
 	return &pb.Claim{Lock: lock, Mode: pb.Mode_MODE_SHARED, Limit: limit}
@@ -87,8 +93,9 @@ func (g *liveGen) resizeGivesTurn() {
 	g.send("admin", &pb.ResizeRequest{Lock: pool})
 }
 
-// raiseGivesTurn makes room in a pool for a set that keeps its locks, which then closes a deadlock
-// at its next lock. The resize is not the cause of that deadlock (N15, N16).
+// raiseGivesTurn makes room in a pool for a set that holds its earlier locks while it waits for the
+// next. The set then closes a deadlock at that next lock. The resize is not the cause of that
+// deadlock (N15, N16).
 func (g *liveGen) raiseGivesTurn() {
 	const pool, table, next = "L0", "L1", "L2"
 	roles := g.shuffledClients()
@@ -104,8 +111,8 @@ func (g *liveGen) raiseGivesTurn() {
 }
 
 // abortSparesWaiter turns down a pool while two of its holders wait for a table. The second is
-// stuck only because of the first, so aborting that one raises its need, or lets it join the
-// table's holders (N11, N16).
+// deadlocked only because the first is queued ahead of it. Once the first is aborted, the second
+// needs fewer of the table's holders to leave, or can join them (N11, N16).
 func (g *liveGen) abortSparesWaiter() {
 	const pool, table = "L0", "L1"
 	roles := g.shuffledClients()

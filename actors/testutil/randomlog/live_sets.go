@@ -8,6 +8,11 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file generates sets: acquires of several locks. A set waits in one queue at a time. When
+// that lock could be granted, the set has its turn, and moves to another queue if another of its
+// locks is busy. Some sets keep instead: they take their locks in order, and hold them while they
+// wait (N15). The setups below build the cases that random actions rarely reach.
+
 // single returns a request that has the claim in its own fields, and not in a set.
 func single(c *pb.Claim) *pb.AcquireRequest {
 	return &pb.AcquireRequest{

@@ -10,6 +10,10 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file generates the options by which a lock skips a request. A higher version (latest)
+// replaces a lower one, and a value (once) is skipped after it has been marked as done. The lock
+// keeps both in stored values, its records, which users can overwrite.
+
 // version returns one of a few versions that rise with the log, so that requests arrive both in and
 // out of order (N13).
 func (g *liveGen) version() int64 { return int64(1 + len(g.log)/15 + g.rng.IntN(3)) }

@@ -5,8 +5,9 @@ import (
 	"strings"
 )
 
-// Each action advances the clock and logs one or a few operations. Because find sometimes returns
-// an unsuitable client, some of these operations are rejected.
+// This file has the random actions from which [Log] builds a log. Each action advances the clock
+// and logs one or a few operations. Because find sometimes returns an unsuitable client, some of
+// these operations are rejected.
 
 // acquire requests a random lock.
 func (g *plainGen) acquire() {
@@ -154,7 +155,7 @@ func (g *plainGen) expireAll() {
 	g.emit("inspect", g.lock())
 }
 
-// goBack moves the timestamps backward (O11).
+// goBack moves the timestamps backward, which must not set the service's clock back (O11).
 func (g *plainGen) goBack() {
 	g.now -= 1 + g.rng.Int64N(30)
 	g.emit("inspect", g.lock())

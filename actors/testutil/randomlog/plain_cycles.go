@@ -5,7 +5,8 @@ package randomlog
 // cycle makes two to four clients acquire one lock each, and then request the next client's lock.
 func (g *plainGen) cycle() { g.makeCycle(0) }
 
-// crowdedCycle is like cycle, but queues bystanders before the cycle closes (D6).
+// crowdedCycle is like cycle, but queues other clients before the cycle closes. They become part of
+// it, so breaking it may take several victims (D6).
 func (g *plainGen) crowdedCycle() { g.makeCycle(2 + g.rng.IntN(8)) }
 
 func (g *plainGen) makeCycle(bystanders int) {

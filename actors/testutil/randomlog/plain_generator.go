@@ -20,7 +20,9 @@ const (
 	maxSkip = 10_000
 )
 
-// A plainGen builds one plain log.
+// A plainGen builds one random plain log, the JSON operations that "lkactor replay" runs. It runs
+// each operation through the reference model, so that it can aim the next one at a client that
+// holds or awaits a lock.
 type plainGen struct {
 	rng   *rand.Rand
 	p     Profile

@@ -7,6 +7,9 @@ import (
 	"strings"
 )
 
+// This file generates malformed and unusual operations, to test that the engine's decoder and the
+// reference model accept and reject the same ones.
+
 // unusualNames are valid names that break code that trims, folds, splits, normalizes, escapes HTML
 // or sorts by UTF-16 code units.
 var unusualNames = []string{

@@ -1,6 +1,7 @@
 package randomlog
 
-// Profile describes a kind of plain log. Use one of [Profiles].
+// Profile describes a kind of random log for [Log]: how many clients and locks it has, and its mix
+// of actions. Use one of [Profiles].
 type Profile struct {
 	// Name identifies the profile in failure messages.
 	Name string
@@ -104,7 +105,8 @@ var readers = Profile{
 	},
 }
 
-// expiryChains builds long queues of short leases and then skips ahead (T3).
+// expiryChains builds long queues of short leases and then skips ahead, so that leases start and
+// expire between two operations (T3).
 var expiryChains = Profile{
 	Name:     "expiry chains",
 	clients:  span{8, 24},
@@ -127,7 +129,8 @@ var expiryChains = Profile{
 	},
 }
 
-// bystanders queues many waiters on the locks of a cycle (D6).
+// bystanders queues many waiters on the locks of a cycle, so that a deadlock has several victims
+// (D6).
 var bystanders = Profile{
 	Name:     "bystanders",
 	clients:  span{8, 24},

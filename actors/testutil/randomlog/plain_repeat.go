@@ -2,6 +2,9 @@ package randomlog
 
 import "fmt"
 
+// This file generates repeats. A repeat runs a template, an operation without a timestamp, many
+// times, and replaces placeholders such as {i} with the number of the run.
+
 // repeat logs a valid repeat. Its last run is often later than the next operation's timestamp
 // (O11).
 func (g *plainGen) repeat() {
@@ -64,7 +67,7 @@ func (g *plainGen) pattern(prefix string, n int) string {
 	return fmt.Sprintf("%s%d", prefix, g.rng.IntN(n))
 }
 
-// invalidRepeat logs a repeat that violates R3 or is at its limit.
+// invalidRepeat logs a repeat whose count, step or template is invalid or barely valid (R3).
 func (g *plainGen) invalidRepeat() {
 	g.tick()
 	args := []any{raw("2"), raw("1"), g.template()}

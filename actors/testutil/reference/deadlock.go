@@ -1,5 +1,8 @@
 package reference
 
+// This file models deadlocks in a replayed log, where every cycle is one. It rebuilds the graph for
+// each victim, because the model is a test oracle and must be obvious rather than fast.
+
 // resolve breaks every cycle through a newly queued requester and returns the victims in abort
 // order (D3 to D6).
 func (s *Service) resolve(requester string) (victims []string) {

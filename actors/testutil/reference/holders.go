@@ -5,6 +5,9 @@ import (
 	"fmt"
 )
 
+// This file models the renew and release operations of a replayed log. Rule numbers refer to
+// docs/reference/rules.md.
+
 // renew sets a lease's expiry to now + ttl (L2, L3).
 func (s *Service) renew(args []json.RawMessage) string {
 	if len(args) != 3 {

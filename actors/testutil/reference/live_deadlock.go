@@ -8,6 +8,10 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file models deadlocks between sessions. A cycle through a semaphore may be harmless, because
+// its waiter does not need every holder to leave. Only the cycles among stuck sessions count: those
+// that would wait forever without an abort (N11).
+
 // Limits on AcquireResponse.cycle.
 const (
 	maxCycleEdges = 16

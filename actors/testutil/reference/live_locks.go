@@ -6,6 +6,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file models the locks of a running service: grants, the ends of leases, the fenced store and
+// the token counters. The counter of a lock without a record starts at the token floor.
+
 // record holds a lock's last issued token (Q2) and highest accepted token (F1).
 type record struct{ counter, accepted int64 }
 
@@ -35,14 +38,15 @@ func (m *Live) compatible(c *claim) bool {
 	return !full
 }
 
-// advanceQueues applies Q3 to every lock, in name order (N3).
+// advanceQueues advances the queue of every lock, in name order (N3).
 func (m *Live) advanceQueues() {
 	for _, c := range inNameOrder(m.queue) {
 		m.advanceQueue(c.lock)
 	}
 }
 
-// advanceQueue applies Q3 to one lock. It stops at a set, which must wait for its turn (N15).
+// advanceQueue applies Q3 to one lock. It grants from the head of the queue, but stops at a request
+// for several locks, which takeTurns handles (N15).
 func (m *Live) advanceQueue(lock string) {
 	for _, c := range onLock(m.queue, lock) {
 		if c.request.isSet() || !m.compatible(c) {

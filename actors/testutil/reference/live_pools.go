@@ -8,7 +8,10 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// unbounded is the need of a waiter that no number of holders keeps waiting (N11).
+// This file models Resize. A pool is a semaphore, and its size is a number of slots that an admin
+// stores to override the limits of its requests. The size 0 pauses the pool.
+
+// unbounded is the limit of a request that no number of holders keeps waiting (N11).
 const unbounded = math.MaxUint32
 
 // A storedSize is the result of the last Resize of a lock (N16).
@@ -40,7 +43,8 @@ func (m *Live) limitInForce(c *claim) uint32 {
 // isPaused reports whether c waits for an admin, whatever holds its lock (N16).
 func (m *Live) isPaused(c *claim) bool { return m.limitInForce(c) == 0 }
 
-// rememberLimit is called when a request is queued, and when it is granted (N16).
+// rememberLimit records the limit that the lock's jobs ask for: that of the last grant or, before
+// any, of the first queued request (N16).
 func (m *Live) rememberLimit(c *claim) {
 	if c.limit > 0 && (c.token != 0 || m.limits[c.lock] == 0) {
 		m.limits[c.lock] = c.limit
@@ -90,8 +94,8 @@ func (m *Live) resize(user string, req *pb.ResizeRequest) *pb.Response {
 	}}}
 }
 
-// resolveResize aborts victims until no cycle of stuck sessions passes through the resized lock,
-// and returns their number (N16).
+// resolveResize aborts victims until no cycle of deadlocked sessions passes through the resized
+// lock, and returns their number (N16).
 func (m *Live) resolveResize(resize *pb.Event) int {
 	for n := 0; ; n++ {
 		edges := m.waitFor(m.stuck())

@@ -13,6 +13,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file validates and dispatches the requests of the [Live] model. It spells out the limits
+// instead of importing the engine's, so that a mistake in those fails a test.
+
 // ClusterVersion is the newest version of the rules that [Live] models. Behavior that a later
 // version introduces must apply only once a command has enabled that version.
 const ClusterVersion = 1
@@ -124,7 +127,8 @@ func invalidField(req *pb.Request) string {
 	return ""
 }
 
-// checkLocks accepts one lock, a set, or neither a lock nor an option, as in a retry (N15).
+// checkLocks accepts one lock, a list of locks, or neither a lock nor an option, as in a retry
+// (N15).
 func checkLocks(r *pb.AcquireRequest) string {
 	inline := inlineClaim(r)
 	if len(r.Locks) == 0 {

@@ -6,6 +6,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file models which cycles through a semaphore are deadlocks. Its waiter does not need every
+// holder to leave, so some are harmless.
+
 // need returns the number of holders that keep a queued request waiting (N11, N16).
 func (m *Live) need(waiter *claim) uint32 {
 	requests := onLock(m.queue, waiter.lock)[:m.position(waiter)]
@@ -36,7 +39,8 @@ func (m *Live) holdersAmong(waiters []*claim, lock string) []*claim {
 	return filter(onLock(m.leases, lock), func(h *claim) bool { return slices.Contains(waiters, h.session.queued) })
 }
 
-// stuck returns the requests of the stuck sessions (N11).
+// stuck returns the requests of the sessions that would wait forever without an abort. They are the
+// largest group in which each one's lock has enough holders in the group to keep it waiting (N11).
 func (m *Live) stuck() []*claim {
 	set := m.queue
 	for {
@@ -48,7 +52,8 @@ func (m *Live) stuck() []*claim {
 	}
 }
 
-// circular returns the leases on lock whose holders are circular (N11).
+// circular returns the leases on lock whose holders are circular: they wait, through other
+// sessions, for this lock's queue, although that queue can move without them (N11).
 //
 // Among the locks that have paths to and from lock, it lets every queue move whose first waiter
 // does not need the holders that still wait, and repeats that until lock's own queue can move. The

@@ -8,6 +8,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file models the requests about sessions and their leases. Calls of note only count the
+// special cases that a test has reached. Rule numbers refer to docs/reference/rules.md.
+
 // openSession starts a session with the next age (N1).
 func (m *Live) openSession(id, user string, req *pb.OpenSessionRequest) *pb.Response {
 	m.lastAge++

@@ -8,6 +8,11 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file models how an acquire is granted or queued, in particular a set: an acquire of several
+// locks (N15). A set waits in one queue at a time. It has its turn when that lock could be granted,
+// and then either gets all its locks or moves to the queue of one that is busy. A set that keeps
+// takes its locks in order instead, and holds them while it waits for the next.
+
 // maxMoves is the number of moves after which a set keeps its locks (N15).
 const maxMoves = 16
 
@@ -221,7 +226,7 @@ func (m *Live) wait(c *claim) {
 	m.note("N13 replacement is a deadlock victim", replaces && r.deadlock != nil)
 }
 
-// takePlace queues c by its number, or at the end if its place would leave a session stuck.
+// takePlace queues c by its number, or at the end if its place would leave a session in a deadlock.
 func (m *Live) takePlace(c *claim) {
 	behind := filter(onLock(m.queue, c.lock), func(w *claim) bool { return w.number > c.number })
 	needs := m.needs(behind)

@@ -8,6 +8,10 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file models the two ways in which a lock skips a request. A request with a higher version
+// (latest) replaces it, or the work for its value (once) has been marked as done. The lock keeps
+// its last version and its done values in two stored values, called records.
+
 // The keys of a lock's records (N13, N14).
 const (
 	LatestKey = "lkactor.latest"

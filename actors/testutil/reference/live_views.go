@@ -10,6 +10,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file builds the responses that the [Live] model expects for queries and acquires.
+
 // Limits on the lists in responses, as documented in the schema.
 const (
 	maxSummary = 10

@@ -2,6 +2,9 @@ package reference
 
 import "slices"
 
+// This file has the leases and queues of the [Service] model. They are flat lists for all locks,
+// because a test oracle must be obvious rather than fast.
+
 // lease is a client's hold on a lock (L1).
 type lease struct {
 	lock      string

@@ -10,6 +10,9 @@ import (
 	"strings"
 )
 
+// This file models the repeat operation. It runs a template, an operation without a timestamp, many
+// times, and replaces placeholders such as {i} with the number of the run.
+
 // maxRuns is the maximum count of a repeat (R).
 const maxRuns = 100_000
 

@@ -10,6 +10,9 @@ import (
 	"unicode/utf8"
 )
 
+// This file reads and writes the JSON of operations and results. It shares no code with the
+// engine's decoder, so that the two are unlikely to have the same bug.
+
 // limit is 2^62, the largest magnitude of a ts, token, count or step (O9).
 var limit = new(big.Int).Lsh(big.NewInt(1), 62)
 
