@@ -20,6 +20,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file has the faults that the test injects into a cluster of real processes, and how it
+// undoes them.
+
 const (
 	maxFaultLength = 20 * time.Second
 	diskSize       = "size=1g"

@@ -22,6 +22,9 @@ import (
 	"github.com/leasekeeper/lkactor/bench/internal/report"
 )
 
+// This file records what the clients observe while faults are injected, and checks that for
+// violations of safety. This history is the test's own, and not the one that the servers write.
+
 // The kinds of violation.
 var (
 	errNotLinearizable = errors.New("history not linearizable")

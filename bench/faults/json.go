@@ -20,7 +20,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// attemptTimeout limits one HTTP request. An Acquire may be parked for half of it.
+// attemptTimeout limits one HTTP request. The server may hold an Acquire, a long poll, for half of
+// it.
 const attemptTimeout = 2 * time.Second
 
 var (

@@ -10,8 +10,9 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// The model is one exclusive lock with one stored value. Clients don't learn every outcome, so the
-// history is recorded in a way that accepts every correct execution:
+// model is the specification against which the clients' operations are checked for linearizability:
+// one exclusive lock with one stored value. Clients don't learn every outcome, so the history is
+// recorded in a way that accepts every correct execution:
 //
 //   - A grant spans the whole acquire, including retries. An acquire that failed is left out. It
 //     may have used a token, so tokens must increase but can skip.

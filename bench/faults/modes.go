@@ -12,8 +12,9 @@ import (
 	"github.com/leasekeeper/lkactor/bench/internal/harness"
 )
 
-// These jobs use shared locks, semaphores and deadlocks. The model describes only exclusive locks,
-// so their holds are checked for overlaps and for the order of their tokens.
+// These jobs use shared locks, semaphores and deadlocks. The linearizability model describes only
+// exclusive locks, so the holds of these jobs are checked for overlaps and for the order of their
+// tokens.
 
 const (
 	semaphoreLimit = 2

@@ -19,10 +19,14 @@ import (
 	"github.com/leasekeeper/lkactor/bench/internal/harness"
 )
 
+// This file tests the option once across an outage. A job that succeeds records its value with the
+// service, and other jobs with that value must then be skipped.
+
 const (
 	// longOutage outlasts a lease on its client's clock, but not the attempts to record a value.
 	longOutage = harness.DefaultTTL + 2*time.Second
-	// valuesPerClient makes it unlikely that a client wins every race between a record and a release.
+	// valuesPerClient makes it unlikely that a client passes by luck, if its requests to record a
+	// value and to release the lock race.
 	valuesPerClient = 6
 
 	pythonOnceJob = `

@@ -23,9 +23,9 @@ func (t *testbed) blockIngress(ctx context.Context, m *harness.Member) error {
 	return t.awaitOtherLeader(ctx, m)
 }
 
-// stallHistory blocks m's history writer, which must not affect the service. A tmpfs cannot be
-// frozen, so stallHistory takes a file lease on the next history file instead, which makes m wait
-// when it opens that file.
+// stallHistory blocks the writer of m's history files, its log of events. That must not affect the
+// service. A tmpfs cannot be frozen, so stallHistory takes a file lease on the next history file
+// instead, which makes m wait when it opens that file.
 func (t *testbed) stallHistory(ctx context.Context, m *harness.Member) error {
 	dir := filepath.Join(m.Data, "history")
 	// A lease is refused while m is writing the file.
@@ -50,7 +50,7 @@ func (t *testbed) stallHistory(ctx context.Context, m *harness.Member) error {
 		return err
 	}
 
-	// It then buffers events up to a limit.
+	// The blocked member buffers events up to a limit, so produce them until it drops some.
 	ctx, cancel := context.WithTimeout(ctx, 3*harness.Timeout)
 	defer cancel()
 	c, err := client.Dial(ctx, client.Config{Endpoints: []string{t.other(m).Endpoint}})

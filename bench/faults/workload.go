@@ -35,7 +35,8 @@ const (
 	soakSlowdown = 3
 )
 
-// A workload is the set of clients.
+// A workload is the clients that compete for locks while faults are injected. They record what they
+// observe in the history, which is checked at the end.
 type workload struct {
 	*history
 	wg     sync.WaitGroup

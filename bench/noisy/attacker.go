@@ -28,6 +28,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
 
+// This file is the attacker: a separate process that floods the servers as one user, while the
+// benchmark measures another user's latency. The attacks themselves are in attacks.go.
+
 const (
 	service    = "/lkactor.v1.LockService/"
 	streamType = "application/connect+proto"

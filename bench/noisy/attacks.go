@@ -16,10 +16,13 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file lists the ways in which one user tries to overload the service, while the benchmark
+// measures another user's latency.
+
 const (
 	prefix = "noisy/"
 
-	// The limits of the API, and the default quotas.
+	// The limits of the API, and the default quotas. leasesPerSession is half of its quota.
 	maxName          = 1 << 10
 	maxValue         = 64 << 10
 	maxBody          = 1 << 20
@@ -68,7 +71,7 @@ var attacks = []attack{
 func served(t tally) bool { return t.Served > 0 }
 
 // admitted is like served, but also accepts rejections by the in-flight limit. They show that the
-// attack filled its lane, even if no batch finished before the attack ended.
+// attack filled its user's queue on the server, even if no batch finished before the attack ended.
 func admitted(t tally) bool { return served(t) || t.Limits["in_flight"] > 0 }
 
 func reachedQuota(t tally) bool {
@@ -141,7 +144,7 @@ func (a *attacker) prepareStore() {
 	a.setupCopies(1, write("big", bigValue))
 }
 
-// prepareLeases returns a session that holds as many locks as it may.
+// prepareLeases returns a session that holds leasesPerSession locks.
 func (a *attacker) prepareLeases() string {
 	id := a.openSessions(1)[0]
 	a.setup(leasesPerSession, func(i int) *pb.Request {

@@ -24,6 +24,8 @@ import (
 // follower has forwarded to the dead leader would wait for a timeout of several seconds.
 const etcdRetry = 100 * time.Millisecond
 
+// An etcdService runs a cluster of etcd processes behind the interface service, so that the
+// benchmarks can compare it with lkactor.
 type etcdService struct{ members []*harness.Member }
 
 func newEtcd(binary string, size int) (s etcdService, err error) {

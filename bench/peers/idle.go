@@ -16,6 +16,9 @@ import (
 	"github.com/leasekeeper/lkactor/bench/internal/report"
 )
 
+// This file compares the CPU time and disk writes of lkactor and etcd while many jobs hold locks
+// and send only keepalives.
+
 const (
 	// idleRampUp spreads the jobs evenly over one keepalive interval. If they started at once,
 	// their keepalives would come in waves, which are cheaper to batch than those of a real fleet.

@@ -33,6 +33,8 @@ var (
 	refusalMetric = regexp.MustCompile(`(?m)^lkactor_requests_rejected_total\{.*limit="load".*\} (\S+)`)
 )
 
+// An lkactorService runs a cluster of lkactor processes behind the interface service, so that the
+// benchmarks can compare it with etcd.
 type lkactorService struct{ *harness.Cluster }
 
 func (s lkactorService) start(ctx context.Context) (int, error) { return s.Start(ctx) }

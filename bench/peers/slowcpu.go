@@ -14,8 +14,9 @@ import (
 	"github.com/leasekeeper/lkactor/bench/internal/harness"
 )
 
-// A slowCPU confines the servers to one core, which they share with busy loops.
-// The clients get the other cores.
+// A slowCPU confines the servers to one core, which they share with busy loops. The clients get the
+// other cores. That lets a benchmark overload the servers without starving the clients on the same
+// machine.
 type slowCPU struct {
 	servers, clients unix.CPUSet
 	loops            []*harness.Process

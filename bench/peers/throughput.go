@@ -18,6 +18,9 @@ import (
 	"github.com/leasekeeper/lkactor/bench/internal/report"
 )
 
+// This file compares how many cycles of acquiring and releasing a lock lkactor and etcd complete
+// per second.
+
 // A load is a number of clients that use the leader as fast as they can.
 //
 // By default the clients share one conn, and each client acquires and releases its own lock. With

@@ -18,6 +18,10 @@ import (
 	"github.com/leasekeeper/lkactor/bench/internal/harness"
 )
 
+// This file runs one scenario of the fleet benchmark. It starts a cluster and thousands of jobs
+// that each hold a lock, causes a fault, and counts the jobs that keep their locks. The fault is a
+// killed leader, a herd of new jobs, or an overload of the servers.
+
 const (
 	// The ramp-up lasts whole keepalive intervals, so that the keepalives are spread evenly. It
 	// takes one interval for up to jobsPerInterval jobs, and two for more.
@@ -154,7 +158,9 @@ func (t *trial) rampUp(ctx context.Context) error {
 func (t *trial) slowDown() error {
 	loops := 3 // which leaves the three servers half of their core
 	if t.fault == overload {
-		loops = 9 // a quarter, because the clients' core could not run twice the limit of half a core
+		// An overload needs twice the jobs that the servers can keep. With half a core for the
+		// servers, that is more jobs than the clients' core can run.
+		loops = 9 // which leaves them a quarter
 	}
 	return errors.Join(t.cpu.keepAway(&t.holders), t.cpu.slowDown(t.service.processes(), loops))
 }

@@ -16,6 +16,9 @@ import (
 	"github.com/leasekeeper/lkactor/bench/internal/harness"
 )
 
+// This file runs the jobs of the fleet benchmark in worker processes, which are copies of this
+// program. Each job holds one lock, and each worker reports its totals on standard output.
+
 const (
 	// planVariable holds a plan in JSON, and makes this program a worker.
 	planVariable = "PEERS_PLAN"

@@ -17,6 +17,10 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file generates the history files that a fleet of jobs would leave over many hours. It
+// applies commands with simulated timestamps to the state machine, so it needs no server and no
+// waiting.
+
 const (
 	fleetSize = 1000
 	// keepAliveSeconds is the interval of a job's keepalives with the default TTL.

@@ -14,7 +14,8 @@ import (
 	"github.com/leasekeeper/lkactor/bench/internal/report"
 )
 
-// longHistory generates the histories of two fleets, and asks each the usual questions.
+// longHistory generates the history files of two simulated fleets, one of idle jobs and one of
+// short jobs. It measures their size, and the time that "lkactor explain" takes to search them.
 func longHistory(ctx context.Context, binary string, length time.Duration) (*report.Result, error) {
 	r := &report.Result{
 		Name: "history",

@@ -25,7 +25,8 @@ const (
 	maxGrowth = 1.25
 )
 
-// manyJobs runs n jobs with unique session and lock names on one server.
+// manyJobs runs n jobs with unique session and lock names on one server. It fails if the server's
+// memory or disk usage keeps growing, as it would if finished jobs left state behind.
 func manyJobs(ctx context.Context, binary string, n int) (*report.Result, error) {
 	cluster, err := harness.NewCluster(binary, 1)
 	if err != nil {

@@ -17,6 +17,8 @@ import (
 	"github.com/leasekeeper/lkactor/bench/internal/report"
 )
 
+// This file finds the shortest session TTL with which jobs keep their locks when a member fails.
+
 // jobsPerTTL is the number of jobs of each kind and TTL in a trial. Each chooses a member at
 // random, so on average one of them uses the failing member.
 const jobsPerTTL = 3
