@@ -16,6 +16,10 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// An acquire is a long poll. The service parks the call, that is, holds it open, until the lock is
+// granted or the poll times out. The client then sends the same request again, under the same
+// number, until it has a final status.
+
 // maxPoll is the longest time for which the service parks an acquire (A2).
 const maxPoll = 20 * time.Second
 
@@ -174,10 +178,10 @@ func (s *Session) nextSeq() uint64 {
 	return s.seq
 }
 
-// takeTurn waits until no acquire is in progress and all cleanups are acknowledged. The service
-// remembers only a session's last acquire, so a new one would withdraw the one in progress, and a
-// cancel that arrived after it would be rejected. An acquire that overtook the release of its lock
-// would fail with ALREADY_HELD.
+// takeTurn waits until no acquire is in progress and all cleanups, the session's earlier releases
+// and cancels, are acknowledged. The service remembers only a session's last acquire, so a new one
+// would withdraw the one in progress, and a cancel that arrived after it would be rejected. An
+// acquire that overtook the release of its lock would fail with ALREADY_HELD.
 //
 // If takeTurn returns nil, the caller must end its turn by receiving from s.turn.
 func (s *Session) takeTurn(ctx context.Context) error {

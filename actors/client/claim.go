@@ -53,7 +53,7 @@ func (c Claim) request(sessionID string, seq uint64) *pb.AcquireRequest {
 	return req
 }
 
-// message returns c as a member of a set.
+// message returns c as a member of a set, which is one request for several locks.
 func (c Claim) message() *pb.Claim {
 	m := &pb.Claim{
 		Lock:     c.lock,
@@ -136,7 +136,8 @@ func (c Claim) check() error {
 	return nil
 }
 
-// checkWithoutWork is like check, for a claim that is not among the Locks of a job.
+// checkWithoutWork is like check, for a claim that is not among the Locks of a job. It also rejects
+// Once, because the client would not learn whether the work has succeeded.
 func (c Claim) checkWithoutWork() error {
 	if c.hasOnce {
 		return c.invalid("option Once must know when the work ends, so it applies only to WithLock and the Locks of a job")
@@ -169,8 +170,9 @@ func inNameOrder(claims []Claim) ([]Claim, error) {
 	return slices.CompactFunc(claims, func(a, b Claim) bool { return a.lock == b.lock }), nil
 }
 
-// firstLock returns the lock that the service tries first for a set. It orders the locks by limit,
-// and then by name (N15). claims must not be empty.
+// firstLock returns the lock that the service tries first when a job asks for all of claims at
+// once. The service orders them by limit, so semaphores come last, and then by name (N15). claims
+// must not be empty.
 func firstLock(claims []Claim) string {
 	first := slices.MinFunc(claims, func(a, b Claim) int {
 		return cmp.Or(cmp.Compare(a.limit, b.limit), cmp.Compare(a.lock, b.lock))

@@ -55,9 +55,9 @@ type limits struct {
 	// keepAlives is a semaphore that limits the keepalives in progress. When the service falls
 	// behind, further sessions wait here in order, instead of timing out in a queue and retrying.
 	keepAlives chan struct{}
-	// resends is a semaphore that limits the acquires that are being sent again. One pause can
-	// make all polls overdue, and repeating them all would double the load of a service that is
-	// already behind.
+	// resends is a semaphore that limits the acquires that are being sent again. One pause of the
+	// service can make the long polls of all waiting jobs overdue, and repeating them all would
+	// double the load of a service that is already behind.
 	resends chan struct{}
 }
 

@@ -13,6 +13,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file ends a session. Close stops the job's work before it passes the locks on, and then
+// checks the service's response for leases that were revoked without the holder noticing.
+
 const (
 	// stopTimeout is how long Close waits for the work of a job to return.
 	stopTimeout = 5 * time.Second
@@ -112,8 +115,9 @@ func (s *Session) close() error {
 }
 
 // beginClose cancels the session's leases and its job. It returns the leases whose holder has not
-// been told of a revocation, and reports whether all leases had timed out (N7). If a job is
-// running, it also returns a channel that is closed once that job has ended.
+// been told of a revocation. It also reports whether all leases had timed out, in which case the
+// service should record their end as an expiry (N7). If a job is running, it also returns a channel
+// that is closed once that job has ended.
 func (s *Session) beginClose() (unverified []*Lease, expired bool, idle <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -158,9 +162,10 @@ func (s *Session) sendClose(expired bool) (*pb.CloseSessionResponse, error) {
 		return s.client.transport.NewCall(ctx, req, s.retryAfter()).Run(context.Background())
 	}
 
-	// Send the cleanups before CloseSession. Otherwise a lease that the application never used
-	// could leave a minimum hold (N10). Take the turn first, so that an acquire that Close has just
-	// interrupted has added its own cleanup.
+	// Send the cleanups, which are the unacknowledged releases and cancels, before CloseSession.
+	// Otherwise a lease with MinHold that the application never used could keep its lock
+	// unavailable (N10). First wait for the session's turn to acquire, so that an acquire that
+	// Close has just interrupted has added its own cleanup.
 	select {
 	case s.turn <- struct{}{}: // never drained, because the session has ended
 	case <-ctx.Done():

@@ -38,8 +38,9 @@ var (
 	// ErrReplaced means that a request with [Latest] was not granted, because a higher version was
 	// queued or had been granted. The message names both versions.
 	ErrReplaced = errors.New("replaced")
-	// ErrNotRecorded means that the work of a job with [Once] returned nil, but may be repeated. Its
-	// record was rejected or could not be written within 30 s, or the work had been canceled.
+	// ErrNotRecorded means that the work of a job with [Once] returned nil, but may be repeated.
+	// The service rejected the record of its success, that record could not be written within 30 s,
+	// or the work had been canceled.
 	ErrNotRecorded = errors.New("could not be recorded")
 	// ErrSessionNotFound means that the session expired or an operator ended it.
 	ErrSessionNotFound = transport.ErrSessionNotFound

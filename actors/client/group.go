@@ -153,8 +153,10 @@ func (g *Group) Abandon(ctx context.Context) error {
 	return g.session.abandonAll(ctx, g.Leases())
 }
 
-// abandonAll releases leases without leaving minimum holds, and joins the errors. The leases must be
-// in name order. If they include a lease of a set, they must include all its unreleased leases.
+// abandonAll releases leases without leaving minimum holds, and joins the errors. The leases must
+// be in name order. Leases that one request was granted together are called a set. If leases
+// includes part of a set, it must include all that is unreleased of it, because one cancel ends the
+// whole set.
 func (s *Session) abandonAll(ctx context.Context, leases []*Lease) error {
 	var cancelErr error
 	if req := s.cancelLastSet(leases); req != nil {
@@ -186,7 +188,8 @@ func (s *Session) cancelLastSet(leases []*Lease) *pb.Request {
 	defer s.mu.Unlock()
 	set := slices.DeleteFunc(slices.Clone(leases), func(l *Lease) bool { return l.seq != s.seq || l.released })
 	// A cancel cannot tell the service that a lease has expired, so a set with such a lease needs
-	// separate releases (N7). If it has a minimum hold, clearing that matters more.
+	// separate releases (N7). If the set has a minimum hold, it is canceled all the same, because
+	// clearing the hold matters more than recording the expiry.
 	hasMinHold := slices.ContainsFunc(set, func(l *Lease) bool { return l.minHold })
 	for _, l := range set {
 		l.checkExpiry()
@@ -233,7 +236,8 @@ func (g *Group) loss() error {
 	return g.lossLocked()
 }
 
-// endWork reports whether no lease has been lost so far. If so, a later expiry is not a loss.
+// endWork is called when the work has succeeded. It reports whether no lease has been lost so far.
+// If so, a later expiry is not a loss, because the work was protected to its end.
 func (g *Group) endWork() bool {
 	g.session.mu.Lock()
 	defer g.session.mu.Unlock()

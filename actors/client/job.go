@@ -12,10 +12,11 @@ type Job struct {
 	// the program.
 	Name string
 
-	// Locks are granted together before the work begins, each with its own options; see [Lock]. Jobs
-	// that declare all their locks here never deadlock with each other. A waiting job holds none of
-	// them, unless it has changed queues 16 times or one has [NoWait], [MaxQueue] or [Latest].
-	// Identical claims count once, and different claims on one lock are [ErrInvalidArgument].
+	// Locks are granted together before the work begins, each with its own options; see [Lock].
+	// Jobs that declare all their locks here never deadlock with each other. The job waits in the
+	// queue of one busy lock at a time. It holds none of its locks meanwhile, unless it has changed
+	// queues 16 times or one of the locks has [NoWait], [MaxQueue] or [Latest]. Identical claims
+	// count once, and different claims on one lock are [ErrInvalidArgument].
 	Locks []Claim
 
 	// Wait limits the time until the work begins, including the time to reach the service. It never

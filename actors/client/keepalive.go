@@ -17,6 +17,9 @@ import (
 // the local deadlines of its leases, and shows which of them were revoked. A timer starts each
 // keepalive, so an idle session needs no goroutine.
 //
+// An acquire that waits is a series of long polls, each of which the service parks (holds open) for
+// a while. Polls extend the session too, so they can substitute for keepalives.
+//
 // This file also records why keepalives were late, so that the error for an expired lease can tell
 // a stalled process from an unreachable service.
 
@@ -124,8 +127,9 @@ func (s *Session) keepAliveRequest() *pb.Request {
 
 // newKeepAliveCall returns the call for one keepalive.
 //
-// A keepalive must succeed within a third of the TTL, or "lkactor run" stops its job. With the
-// default TTL and a nearby service, the wait for the current member still outlasts an election.
+// A keepalive must succeed within a third of the TTL, or "lkactor run" stops its job, so the call
+// tries other members in time for that. With the default TTL and a nearby service, it still waits
+// for the current member for longer than an election takes.
 func (s *Session) newKeepAliveCall() *transport.Call {
 	interval := s.keepAliveInterval()
 	c := s.client.transport.NewCall(s.ctx, s.keepAliveRequest(), min(s.retryAfter(), interval))
@@ -153,7 +157,8 @@ func (c *Client) yieldToKeepAlives(ctx context.Context) {
 }
 
 // maxFirstPoll returns the longest time for which the first poll of an acquire is parked. If polls
-// may substitute for keepalives, it reports that the request is queued well before one is due.
+// may substitute for keepalives, the first one is short. The client then learns that the request is
+// queued, and can skip the next keepalive, well before that is due.
 func (s *Session) maxFirstPoll() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -173,7 +178,8 @@ func (s *Session) beginKeepAlive() bool {
 	if !isDue || s.ctx.Err() != nil {
 		return false
 	}
-	// Its polls extend the session too, so a waiter never makes a holder's keepalive wait for a slot.
+	// A waiter without leases leaves the remaining slots to the holders. It can afford to, because
+	// its polls extend its session too.
 	isWaiter := s.poll != nil && len(s.leases) == 0
 	if isWaiter && len(s.client.keepAlives) >= maxWaiterKeepAlives {
 		s.scheduleKeepAlive(timing.Jitter(s.retryAfter()))

@@ -45,9 +45,10 @@ type Lease struct {
 	kept     bool // see keepUntilClose
 }
 
-// addLeases starts tracking the leases that request seq has been granted for claims, which are in
-// the same order. It adds all or none. It returns nil and no error if the response is too old to
-// prove that they are still held.
+// addLeases starts tracking the leases that the session's acquire number seq has been granted for
+// claims, which are in the same order. sent is when the request was sent; see deadline.go. It adds
+// all or none. It returns nil and no error if the response is too old to prove that they are still
+// held.
 func (s *Session) addLeases(
 	parent context.Context, seq uint64, claims []Claim, granted []*pb.Lease, sent time.Time,
 ) ([]*Lease, error) {

@@ -11,6 +11,10 @@ import (
 
 // A job that waits for a lock which its own caller holds waits forever. The service sees two
 // sessions and no deadlock, so the client has to notice.
+//
+// A session encloses a call if the call is part of the work under that session's leases. The client
+// knows such sessions from the call's context, or from the environment if a parent process holds
+// them. When a lock is busy, it checks whether one of them is the holder.
 
 // enclosingKey is the context key of the sessions under whose leases the caller works.
 type enclosingKey struct{}

@@ -57,7 +57,8 @@ func (l *Lease) release(ctx context.Context, skipMinHold bool) error {
 	first := !l.released
 	l.released = true
 	tracked := l.remove()
-	// Even a lease that has ended may have a minimum hold to clear (N10).
+	// MinHold keeps a lock unavailable even after its lease has ended, so Abandon needs a request
+	// in any case (N10).
 	needsRequest := tracked || skipMinHold
 	if !first || !needsRequest {
 		s.mu.Unlock()
@@ -109,7 +110,8 @@ func (l *Lease) leaveGroup() {
 	}
 }
 
-// queueRelease adds a Release request to the session's cleanups. The caller must send it.
+// queueRelease adds a Release request to the session's cleanups, which must be acknowledged before
+// its next acquire. The caller must send it.
 func (l *Lease) queueRelease(skipMinHold bool) *pb.Request {
 	s := l.session
 	release := &pb.ReleaseRequest{

@@ -15,6 +15,10 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file implements Client.Run. A job first waits in the client's backlog, which keeps too many
+// jobs from reaching the service at once. It starts over if it becomes a victim, that is, if the
+// service aborts it to break a deadlock.
+
 const (
 	// The range of a deadlock victim's backoff, before jitter.
 	minVictimBackoff = 40 * time.Millisecond
@@ -35,7 +39,8 @@ const (
 //	    ▲  (unless it has a session)                      │
 //	    └─────────────────────── victim ──────────────────┘
 //
-// A victim keeps its session and so its age, which means that newer jobs cannot starve it.
+// The service aborts the youngest session of a deadlock. A victim keeps its session and so its age,
+// which means that newer jobs cannot starve it.
 type runner struct {
 	client *Client
 	job    Job // with its defaults, and its locks in name order
@@ -66,7 +71,8 @@ func (c *Client) backlogSpec(ctx context.Context, job *Job) backlog.Spec {
 	if len(job.Locks) == 0 {
 		return spec
 	}
-	// Counting the request at a pool would hold back jobs that could run while that is idle.
+	// The request counts at the lock that the service tries first, where semaphores come last.
+	// Counting it at a semaphore would hold back other jobs even while that has free slots.
 	spec.First = firstLock(job.Locks)
 
 	needsQueue := false // an option acts on the service's queue
@@ -77,7 +83,8 @@ func (c *Client) backlogSpec(ctx context.Context, job *Job) backlog.Spec {
 			return backlog.Spec{First: spec.First, Urgent: true}
 		}
 		needsQueue = needsQueue || claim.mayRefuse() || claim.hasLatest
-		// The older jobs for the caller's own lock may be waiting for the caller.
+		// If an enclosing job holds the lock, the older jobs for it may be waiting for that job,
+		// which waits for this one. This job must then not be held back behind them.
 		if !isOwn {
 			spec.Locks = append(spec.Locks, claim.lock)
 		}
@@ -302,7 +309,8 @@ func (r *runner) perform(g *Group) (victim bool, err error) {
 	return false, r.record(g)
 }
 
-// record records the value of [Once], if the job has one and has lost no lease.
+// record stores in the service that the work is done for the value of [Once], if the job has one
+// and has lost no lease.
 func (r *runner) record(g *Group) error {
 	interrupted := g.ctx.Err() != nil
 	leases := g.Leases()

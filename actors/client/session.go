@@ -174,11 +174,13 @@ func (s *Session) unregister() {
 	delete(s.client.sessions, s)
 }
 
+// retryAfter returns how long the session's calls wait for a response before they try again. It
+// scales with the TTL, so that several attempts fit in before the session expires.
 func (s *Session) retryAfter() time.Duration {
 	return min(max(s.ttl/8, transport.MinRetryAfter), transport.MaxRetryAfter)
 }
 
-// do sends a request that the service answers without parking it.
+// do sends a request that the service answers at once, unlike the long poll of an acquire.
 func (s *Session) do(ctx context.Context, req *pb.Request) (transport.Reply, error) {
 	retryAfter := min(s.retryAfter(), s.keepAliveInterval())
 	return s.run(ctx, s.client.transport.NewCall(s.ctx, req, retryAfter))

@@ -12,6 +12,10 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file tracks what a caller is waiting for, so that the log, OnWait and the error after a
+// timeout can name it. The obstacle is a busy lock or a full quota. It comes from a poll of the
+// acquire, or from the backlog, in which jobs wait inside the process.
+
 // longWait is how long a caller waits before the client reports who holds the lock.
 const longWait = 3 * time.Second
 
@@ -24,7 +28,8 @@ type wait struct {
 
 	obstacle backlog.Obstacle    // the latest
 	response *pb.AcquireResponse // that reported it, or nil if the backlog did
-	// maxSilence is how long a response counts as current. It covers three polls.
+	// maxSilence is how long a response counts as current. It covers three polls. After that, the
+	// service may be down, so a timeout is no longer attributed to the obstacle.
 	maxSilence time.Duration
 
 	longLock string // the lock that was busy after longWait, or empty

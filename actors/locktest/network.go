@@ -41,7 +41,7 @@ func (n *network) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Response,
 		return nil, errDisconnected
 	}
 	resp, err := n.engine.RoundTrip(ctx, req)
-	// The session may have been disconnected while its acquire was parked.
+	// The session may have been disconnected while its acquire was waiting for the lock.
 	if n.isDisconnected(name) {
 		return nil, errDisconnected
 	}

@@ -13,6 +13,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
 
+// This file makes the RPCs that have no form in pb.Request, such as cluster actions and backups.
+// Most are not idempotent, so each goes to a single member that has just been seen to work.
+
 // Admin calls fn with the AdminService of a member that reaches the leader. It requires a dialed
 // client. fn should make one RPC, such as a cluster action or a backup, and return its error.
 //

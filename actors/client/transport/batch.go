@@ -17,7 +17,8 @@ import (
 )
 
 // Concurrent requests share Batch RPCs, so that a client with thousands of sessions does not need
-// an HTTP call for each. The responses are streamed, so a parked acquire does not delay the others.
+// an HTTP call for each. The responses are streamed, so an acquire that waits for its lock does not
+// delay the others.
 
 const (
 	// maxBodyBytes is the server's limit request_bytes. A request must fit into it even as a batch.

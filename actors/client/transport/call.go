@@ -20,11 +20,12 @@ const (
 )
 
 const (
-	// attemptTimeout limits an attempt on a route, and a dial. It is generous, because a busy member
-	// accepts connections in order, so a new one would only be served later.
+	// attemptTimeout limits an attempt on a route (one connection to a member), and a dial. It is
+	// generous, because a busy member accepts connections in order, so a new one would only be
+	// served later.
 	attemptTimeout = 20 * time.Second
-	// A retry over a RoundTripper is abandoned after maxOverlap retry intervals, which limits how many
-	// are in flight.
+	// A retry over a RoundTripper, as for an embedded engine, is abandoned after maxOverlap retry
+	// intervals, which limits how many are in flight.
 	maxOverlap = 8
 	// writeTimeout is how long a member may be silent during a request that cannot be repeated.
 	writeTimeout = 10 * time.Second

@@ -19,25 +19,27 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
-// This file is the HTTP layer below a route. It makes single attempts, and translates the failures
-// of TLS, proxies and HTTP into the errors by which retry.go decides. Above all, it tells a request
-// that was never sent from one whose outcome is unknown.
+// This file is the HTTP layer below a route, which is one of the client's ways to reach a member.
+// It makes single attempts, and translates the failures of TLS, proxies and HTTP into the errors by
+// which retry.go decides. Above all, it tells a request that was never sent from one whose outcome
+// is unknown.
 
 const (
 	// pingAfter is the silence before an HTTP/2 ping. A canceled call leaves such a connection
 	// open, so only a ping replaces it unless a call wins on another route. It exceeds the longest
 	// keepalive interval, so a client with a session sends no pings.
 	pingAfter = 10 * time.Second
-	// idleTimeout closes the connections of routes that have lost a race.
+	// idleTimeout closes the connections that a call has tried in vain, because another route
+	// answered first.
 	idleTimeout      = 30 * time.Second
 	maxIdleConns     = 64
 	maxHeaderBytes   = 64 << 10 // of a response
 	maxResponseBytes = 64 << 20 // per message
 )
 
-// immediateHeader marks a call that the server never parks. It is needed only if a proxy cannot
-// tell that from the procedure name. A proxy can then avoid a member on which such calls
-// accumulate; see docs/deploy/nginx.conf.
+// immediateHeader marks a call that the server never parks, that is, never holds open as a long
+// poll. It is needed only if a proxy cannot tell that from the procedure name. A proxy can then
+// avoid a member on which such calls accumulate; see docs/deploy/nginx.conf.
 const immediateHeader = "Lkactor-Immediate"
 
 type immediateKey struct{}

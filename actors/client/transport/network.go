@@ -16,6 +16,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file keeps what all calls of a dialed client share: the connections to the members, which of
+// them is in use, and why the others have failed.
+
 const (
 	// maxSilence is how long a response counts as proof that a member works. A request that cannot
 	// be repeated needs such proof.
@@ -27,7 +30,8 @@ const (
 
 var errReplaced = errors.New("the client has switched connections")
 
-// A network is a ring of routes to the service, one of which is the current one. The ring has every
+// A network is a ring of routes to the service, one of which is the current one. A route is a
+// separate pool of connections to one endpoint, which is usually one member. The ring has every
 // endpoint at least twice, so the way around a silent connection is just another route.
 //
 // A network has no goroutine and sends nothing by itself. Each call chooses its own routes (see
@@ -271,8 +275,9 @@ func (n *network) fail(r *route, err error) {
 	}
 }
 
-// reportAbandoned records that a caller has given up after waiting since began, when abandoned had
-// the given value. Calls that give up together count once.
+// reportAbandoned records that a caller has given up after waiting since began, which makes later
+// calls try a second route at once; see race.next. abandoned is the value of n.abandoned when the
+// call began, so calls that give up together count once.
 func (n *network) reportAbandoned(began time.Time, abandoned int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -69,7 +69,8 @@ func (n *network) newRace() *race {
 func (n *network) minority() int { return max(1, (len(n.endpoints)-1)/2) }
 
 // routeAt returns the route at a position in the order of a race. That is the order of the ring,
-// except that the second route to origin's endpoint follows the first minority.
+// except that the second route to origin's endpoint (A' in the diagram) comes early: right after
+// origin and as many other members as may fail at once.
 func (n *network) routeAt(origin *route, position int) *route {
 	offset := position % len(n.routes)
 	second := len(n.endpoints)

@@ -18,7 +18,8 @@ const (
 	// A failed attempt is retried after a backoff that doubles within this range.
 	minBackoff = 5 * time.Millisecond
 	maxBackoff = 250 * time.Millisecond
-	// maxDoublings limits how often the pause after a refusal, or before a further route, doubles.
+	// maxDoublings limits how often a pause doubles: the one after an overloaded service has
+	// refused the request, and the one before a call tries yet another connection.
 	maxDoublings = 3
 	// maxOverloadPause limits the pause that an overloaded service can ask for.
 	maxOverloadPause = time.Minute

@@ -7,9 +7,12 @@ import (
 	"github.com/leasekeeper/lkactor/actors/internal/resolve"
 )
 
-// This file builds a network's ring of routes from the configured addresses. A DNS name counts as
-// one endpoint for each of its servers. Dialing its addresses in order would not do, because a
-// frozen member still accepts connections.
+// This file builds a network's ring of routes from the configured addresses. A route is a separate
+// pool of connections to one server, and the ring is the order in which a call tries them. Every
+// server has at least two, so that a call can get around a silent connection.
+//
+// A DNS name counts as one endpoint for each of its servers. Dialing its addresses in order would
+// not do, because a frozen member still accepts connections.
 
 const (
 	// minRoutes is the least number of routes. An address may be that of a load balancer, which can
@@ -30,8 +33,8 @@ type endpoint struct {
 	server  int    // see resolve.Dialer.DialServer
 }
 
-// listEndpoints returns the known endpoints: server number first of each address, then the next one
-// of each address that has two, and so on.
+// listEndpoints returns the known endpoints: one server of each address, then a second of each
+// address that has two, and so on. The servers of an address are numbered from first.
 func listEndpoints(addresses []string, first int, resolver *resolve.Dialer) []endpoint {
 	var endpoints []endpoint
 	for _, address := range addresses {

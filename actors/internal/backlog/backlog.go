@@ -9,7 +9,8 @@
 //	                               │ ▼ └────────┘ refused, because a quota is full
 //	                        held at a crowded lock
 //
-// Each of the three waits has one rule:
+// A job is ordered if it asks for just one exclusive lock, urgent if it must never wait, and nested
+// if it runs inside the work of another job. Each of the three waits has one rule:
 //
 //   - An ordered job is ready once the service has queued the older ones for its lock, so the
 //     service sees them in their order of arrival. That costs two round trips for each job, which

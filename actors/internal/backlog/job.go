@@ -10,8 +10,12 @@ import (
 	"github.com/leasekeeper/lkactor/actors/internal/timing"
 )
 
-// maxStall is how long a nested job waits for a quota while no job is granted or ends. The jobs
-// that wait for its caller may be what fills the quota, and no wait-for graph shows that cycle.
+// This file is the API through which a job of the client reports its progress to the backlog, and
+// waits there until it may ask the service for its locks.
+
+// maxStall is how long a nested job, which runs inside the work of another, waits for a quota while
+// no job is granted or ends. The jobs that wait for its caller may be what fills the quota, and no
+// wait-for graph shows that cycle.
 const maxStall = time.Minute
 
 // ErrStalled means that a nested job has stopped waiting for a quota.
@@ -134,7 +138,7 @@ func (j *Job) checkStall() (time.Duration, error) {
 	if !b.quota.isPaused() { // another job is trying
 		return maxPause, nil
 	}
-	// Nested jobs give up one at a time, because those behind a wide one may well fit.
+	// Nested jobs give up one at a time, because those behind one with many locks may well fit.
 	if first, ok := b.ready.Min(); !ok || first != j && first.spec.Depth > 0 {
 		return maxStall, nil
 	}
@@ -173,7 +177,8 @@ func (j *Job) Obstacle() Obstacle {
 }
 
 // Sending notes that the job has a session, and is about to ask for its locks. It reports whether
-// other jobs are waiting for the response, so that the service must not park the request.
+// other jobs are waiting for the response, in which case the service must answer at once instead of
+// holding the request as a long poll.
 func (j *Job) Sending() (prompt bool) {
 	b := j.backlog
 	b.lock()

@@ -25,8 +25,8 @@ const refusalLifetime = 2 * maxPause
 //	    │                     └──────────────── refusal ────────────────────┘            │
 //	    └──────────────────────────── maxStarting jobs at once ──────────────────────────┘
 //
-// The oldest job tries alone until it gets in. If one job started for each that has ended, narrow
-// ones would keep taking the room that a wide one needs.
+// The oldest job tries alone until it gets in. If one job started for each that has ended, jobs
+// with few locks would keep taking the room that one with many needs.
 //
 // The zero value is unlimited.
 type quotaGate struct {
