@@ -7,7 +7,12 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 )
 
-// childName is the same for every child, because persistence identifies an actor by its ID.
+// This file runs a task whose work is an actor (Task.Actor). Two parties share that: the job, which
+// is the actor that Run produces, and its worker, the goroutine that holds the locks. Only the job
+// can spawn a child, so the worker sends it one once the locks are held.
+
+// childName is the same for every child, because Proto.Actor's persistence identifies an actor by
+// its ID.
 const childName = "actor"
 
 // A child is one run of a task's actor. The worker creates it and sends it to the job, which owns

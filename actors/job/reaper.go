@@ -9,6 +9,9 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 )
 
+// A job must not pass its locks on while any actor of its task is still running. The reaper in this
+// file sweeps the actor system until all of them have stopped.
+
 // These are the pauses between two sweeps of a reaper.
 const (
 	pollInterval     = 100 * time.Millisecond

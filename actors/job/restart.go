@@ -7,6 +7,10 @@ import (
 	"github.com/leasekeeper/lkactor/actors/client"
 )
 
+// When a supervisor restarts a job, Proto.Actor replaces the actor's value but keeps its context.
+// The job must still send exactly one Done, with a result that covers all of its runs, so it keeps
+// what it needs for that in the context.
+
 // A restartState is the part of an actor's state that survives restarts. It lives in the actor's
 // context, because one producer can serve several actors.
 type restartState struct {

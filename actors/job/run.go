@@ -46,8 +46,9 @@ func Run(c *client.Client, t Task) actor.Producer {
 	return func() actor.Actor { return &jobActor{client: c, task: t} }
 }
 
-// Internal messages to a jobActor, apart from *child. They can outlive the incarnation that they
-// are meant for, so they name its worker.
+// Internal messages to a jobActor, apart from *child. Each restart creates a new incarnation of the
+// actor, with its own worker goroutine. A message can outlive the incarnation that it is meant for,
+// so it names the worker.
 type (
 	// returned reports that the worker has ended.
 	returned struct{ worker *worker }

@@ -24,9 +24,10 @@ type Task struct {
 	// as a trace. Canceling it stops the job, which still sends [Done]. For a job that must outlive
 	// the request that started it, use [context.WithoutCancel].
 	//
-	// If Context derives from the work of another job, this job is nested in that one, and fails with
-	// [client.ErrAlreadyHeld] instead of waiting for its locks. For a job that should follow it, copy
-	// the values that you need to a new context.
+	// If Context derives from the work of another job, this job counts as part of that work. It
+	// then fails with [client.ErrAlreadyHeld] instead of waiting for a lock that the other job
+	// holds. For a job that should run after the other one, copy the values that you need to a new
+	// context.
 	Context context.Context
 
 	// Func does the work, on its own goroutine. g has the leases on Locks, and Func may acquire

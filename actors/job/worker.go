@@ -208,7 +208,8 @@ func (w *worker) runChild(ctx context.Context, g *client.Group, stopping <-chan 
 }
 
 // awaitChild waits until the child has ended or will never be spawned. Once stopping is closed, the
-// child may be waiting for a descendant that needs another Stop.
+// child may be waiting for a descendant that Proto.Actor has failed to stop, so awaitChild has the
+// reaper look for those and stop them.
 func (w *worker) awaitChild(c *child, r *reaper, stopping <-chan struct{}) {
 	var poll <-chan time.Time
 	var began time.Time
