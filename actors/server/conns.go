@@ -154,7 +154,7 @@ func (cs *conns) adopt(c *conn, owner *userUsage, limit int) error {
 // used that connection too, as happens behind a proxy.
 func (cs *conns) serveAnonymous(w http.ResponseWriter, r *http.Request, respond func()) {
 	c, _ := r.Context().Value(connKey{}).(*conn)
-	if c != nil { // connections on the members' port are not tracked
+	if c != nil {
 		streams := cs.admitAnonymous(c)
 		if streams == nil {
 			if c.owner.Load() == nil {

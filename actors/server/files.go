@@ -20,7 +20,8 @@ const (
 	// handshakes. The rest is for the log, snapshots, the history and the other members.
 	reservedFileFraction = 16
 	minReservedFiles     = 384
-	// Anonymous connections use at most 1/anonymousFileFraction of the limit.
+	// Anonymous connections, which have not authenticated yet, use at most 1/anonymousFileFraction
+	// of the limit.
 	anonymousFileFraction = 4
 )
 
@@ -56,8 +57,9 @@ func CheckFileLimit(quotas []actors.Quota) error {
 
 const raiseFileLimit = "raise the hard limit (ulimit -Hn, or LimitNOFILE under systemd)"
 
-// errCannotPark ends a poll on a connection that is not kept open. Such connections count as
-// anonymous, so parked ones would displace each other, and keepalives too.
+// errCannotPark ends a long poll on a connection that is over a limit, and so is not kept open.
+// Such connections count as anonymous, and a new one replaces the oldest. If polls could wait on
+// them, they would displace each other, and keepalives too.
 func errCannotPark() *pb.Error {
 	err := pb.Errorf(pb.Reason_REASON_OUTCOME_UNKNOWN, "the member cannot keep a waiting call open, because it has too "+
 		"many connections for the user's quota or for its limit of open files")

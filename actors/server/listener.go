@@ -9,7 +9,8 @@ import (
 )
 
 // While more than maxRunnablePerProcessor goroutines are waiting for each processor, the listener
-// pauses before each connection. The pause is longer if that has been going on for a while.
+// pauses before each connection. The pause is longer if the engine also reports that the process is
+// overloaded, as it does once that has gone on for a while.
 const (
 	maxRunnablePerProcessor = 4
 	busyAcceptPause         = 4 * time.Millisecond

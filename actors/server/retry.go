@@ -9,6 +9,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file hides short elections from clients. A call that had no effect, because the member knew
+// no leader, is repeated on the server for a few seconds before it fails.
+
 const (
 	// leaderWait is how long a unary call waits for an election to finish. Batch does not wait.
 	leaderWait = 3 * time.Second

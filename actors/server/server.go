@@ -44,8 +44,8 @@ const (
 	// readTimeout limits the time for a request to arrive.
 	readTimeout = 10 * time.Second
 	// writeTimeout limits the time for a response, or one message of a stream, to be produced and
-	// read. It exceeds readTimeout plus leaderWait plus the 20 s for which an acquire can be parked
-	// (A2).
+	// read. It exceeds readTimeout plus leaderWait plus the 20 s for which the long poll of an
+	// acquire can be held open (A2).
 	writeTimeout = 45 * time.Second
 	// idleTimeout is how long a connection without calls stays open.
 	idleTimeout = 2 * time.Minute
@@ -182,9 +182,9 @@ func (s *Server) Serve(l net.Listener) error {
 	return s.http.Serve(&pacedListener{Listener: l, busy: runQueueIsLong, overloaded: s.engine.Overloaded})
 }
 
-// Shutdown stops accepting calls, fails parked polls and watches with REASON_STOPPED, and waits for
-// the other calls to finish. If ctx ends first, it closes their connections and returns the
-// context's error. Sessions and queued requests are unaffected.
+// Shutdown stops accepting calls, fails waiting long polls and watches with REASON_STOPPED, and
+// waits for the other calls to finish. If ctx ends first, it closes their connections and returns
+// the context's error. Sessions and queued requests are unaffected.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.stop()
 	shutdownErr := s.http.Shutdown(ctx)

@@ -9,6 +9,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
+// This file passes requests to the engine and waits for their responses. The engine either answers
+// a request or parks it, which means that it holds it as a long poll and answers later.
+
 func errStopping() *pb.Error {
 	return pb.Errorf(pb.Reason_REASON_STOPPED, "server is shutting down")
 }
@@ -19,7 +22,8 @@ func (s *Server) submit(ctx context.Context, user *access.User, requests []*pb.R
 	x := exchangeOf(ctx)
 	c := newCollector(x, len(requests))
 	calls := make([]*sequencer.Call, 0, len(requests))
-	// If the user's buffers are full, only the reserved requests of a batch may proceed.
+	// If the user's buffers are full, only those requests of a batch proceed that may keep or end a
+	// lease, for which memory is reserved.
 	full := x.buffer.CheckSpace()
 	reservedOnly := full != nil && len(requests) > 1
 	for i, req := range requests {
@@ -53,8 +57,9 @@ func (s *Server) submit(ctx context.Context, user *access.User, requests []*pb.R
 	return c
 }
 
-// auditIntervention logs req if it is a revocation or a resize by a cluster admin. Those by prefix
-// admins could flood the log, so they appear only in the engine's rate-limited records.
+// auditIntervention logs req if it is a revocation or a resize by a cluster admin. Those by the
+// admins of a single prefix of lock names could flood the log, so they appear only in the engine's
+// rate-limited records.
 func (s *Server) auditIntervention(user *access.User, req *pb.Request) {
 	if request.Is(req, request.Audited) && user.Has(access.RoleAdmin, "") {
 		s.audit(user, request.Message(req))

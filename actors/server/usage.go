@@ -32,8 +32,9 @@ const (
 	itemsPerRejection = 32
 )
 
-// A callClass indicates whether an RPC keeps or ends a lease; see [request.Reserved]. The calls of
-// each class are counted separately.
+// A callClass indicates whether an RPC keeps or ends a lease, and so has reserved capacity; see
+// [request.Reserved]. The calls of each class are counted separately, so that a user's other calls
+// cannot make a session expire.
 type callClass int
 
 const (
@@ -62,7 +63,8 @@ func classifyCalls() map[string]callClass {
 	return classes
 }
 
-// mayBeReserved reports whether req is [request.Reserved] or an acquire, which may be a retry.
+// mayBeReserved reports whether req is [request.Reserved] or an acquire. The retry of an acquire
+// has reserved capacity too, but only the sequencer can recognize one.
 func mayBeReserved(req *pb.Request) bool {
 	return request.Is(req, request.Reserved) || req.GetAcquire() != nil
 }

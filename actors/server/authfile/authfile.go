@@ -25,7 +25,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/access"
 )
 
-// A user's roles travel with every forwarded call, so their size is limited.
+// A user's roles travel with every call that a follower forwards to the leader, so their size is
+// limited.
 const (
 	maxRoles       = 64
 	maxPrefixBytes = 1 << 10
@@ -94,7 +95,7 @@ func Parse(data []byte) (*File, error) {
 
 // looksComplete distinguishes a file whose last credential was deleted from one that was cut off
 // before its first. It reports whether the users are an explicit mapping, such as {}, in which each
-// user has the list of keys [], or no keys followed by roles.
+// user either has "keys: []", or has an empty field keys with roles after it.
 func looksComplete(doc *yaml.Node) bool {
 	var file struct {
 		Users map[string]struct {

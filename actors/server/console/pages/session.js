@@ -122,15 +122,16 @@ function metadataCard({ metadata }) {
   return entries.length > 0 && card("Metadata", null, facts(entries));
 }
 
-// The states of a requested lock and their tones, in the order in which they are listed.
+// The states of a requested lock and their tones, in the order in which they are listed. A lock is
+// "kept" if the request has already taken it, and keeps it while it waits for the others.
 const requestedStates = [
   ["STATE_BUSY", "busy", "waiting"],
   ["STATE_KEPT", "kept", "held"],
   ["STATE_FREE", "free", "good"],
 ];
 
-// Lists the locks that the session has asked for in one request (N15). The leases have the page's
-// cursor, so this card has its own.
+// Lists the locks that the session has asked for in one request (N15). The card of leases pages
+// with the parameter "cursor", so this one uses "requested".
 function requestCard(app, { requested, requestedCount }) {
   const groups = requestedStates
     .map(([state, text, tone]) => ({ text, tone, locks: requested.filter((lock) => lock.state === state) }))

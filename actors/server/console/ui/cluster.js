@@ -1,3 +1,5 @@
+// Shows the health of the cluster and the role of each member, from a GetClusterStatus response.
+
 import { h } from "../dom.js";
 import { number, timeOfDay } from "../format.js";
 import { badge, card, muted, note } from "./components.js";

@@ -1,4 +1,5 @@
-// Draws a lock's holders and waiters as bars on a time axis, with one row for each session.
+// Draws a lock's holders and waiters as bars on a time axis, with one row for each session. An
+// interval is a lease or a wait that has ended. That of a wait has the token "0".
 
 import { h } from "../dom.js";
 import { duration, percent, seconds, secondsSince } from "../format.js";

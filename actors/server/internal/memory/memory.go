@@ -7,7 +7,7 @@
 //  3. [Buffer.AddResponse] charges each response that waits to be sent. Responses arrive on other
 //     goroutines, so they have a second buffer until the handler takes them with [Buffer.MoveTo].
 //  4. [Buffer.AddEncoded] charges what encoding has added.
-//  5. [Buffer.Release] frees everything once a message is sent, or while the call is parked.
+//  5. [Buffer.Release] frees everything once a message is sent, or while a long poll waits.
 //
 // Nothing here waits for space: what does not fit gets an error. A small call always fits. The
 // calls that keep or end a lease (see [request.Reserved]) have a reserve, so that a user's other
