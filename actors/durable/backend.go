@@ -14,6 +14,7 @@ import (
 )
 
 // A backend adds to a Journal the methods that only the engine, its metrics and the server call.
+// They are on a separate type so that they stay out of the package's public API.
 type backend struct{ *Journal }
 
 // Backend implements actors.Journal.
@@ -44,7 +45,8 @@ func (j backend) Start(replica *sequencer.Replica) error {
 	return nil
 }
 
-// Append implements [sequencer.Journal].
+// Append implements [sequencer.Journal]. It logs a proposal, which is a batch of commands, as one
+// Raft entry, and waits until that has been applied.
 func (j backend) Append(proposal *pb.Proposal) error {
 	p := j.running.Load()
 	data, err := p.applier.Encode(proposal)
@@ -58,7 +60,7 @@ func (j backend) Append(proposal *pb.Proposal) error {
 	return err
 }
 
-// Forward implements [sequencer.Journal].
+// Forward implements [sequencer.Journal]. On a follower, it passes calls to the leader.
 func (j backend) Forward(calls []*sequencer.Call) bool {
 	p := j.running.Load()
 	return p != nil && p.forwarder != nil && p.forwarder.Forward(calls)

@@ -22,9 +22,9 @@ import (
 type Position struct{ Term, Index uint64 }
 
 // Verify checks a stopped member's data directory without changing it. It reads every snapshot and
-// log entry, and applies the log, except for the entries in skip. The error matches [ErrCorrupt]
-// or [ErrInUse], names the entry that cannot be applied, or reports a rollback that the member has
-// noticed.
+// log entry, and applies the log, except for the entries in skip. The error matches [ErrCorrupt] or
+// [ErrInUse], names the entry that cannot be applied, or reports a rollback: the member has noticed
+// that a data directory of its cluster was replaced by an old copy.
 func Verify(dir string, skip []Skip) (end Position, err error) {
 	defer wrap(&err, "verify %s", dir)
 	err = store.Inspect(dir, func(c *store.Contents) error {

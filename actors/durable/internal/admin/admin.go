@@ -159,7 +159,8 @@ func (a *Admin) send(ctx context.Context, leader member.Member, action Action) (
 	return conn.Post(ctx, actionPath, nil, bytes.NewReader(body))
 }
 
-// whileLeads returns a context for a request to the leader of a view.
+// whileLeads returns a context for a request to the leader that view names. It is canceled
+// abortDelay after the term or the leader changes.
 func whileLeads(ctx context.Context, view *node.View) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	stop := context.AfterFunc(view.Context, func() { time.AfterFunc(abortDelay, cancel) })

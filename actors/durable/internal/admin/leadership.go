@@ -18,6 +18,10 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file has the actions that only the leader can carry out: it changes the members, transfers
+// leadership, and enables a newer cluster version (the version of the rules that all members
+// apply). A new member first copies the log as a learner, and gets its vote once it has caught up.
+
 const (
 	// upgradeInterval is how often a leader checks whether all members support a newer version.
 	upgradeInterval = time.Second
@@ -26,7 +30,8 @@ const (
 	maxSuccessorLag = 64
 )
 
-// A leadership acts on the cluster during one view in which this member leads.
+// A leadership acts on the cluster during one view in which this member leads. The view ends when
+// the term or the leader changes.
 type leadership struct {
 	*cluster
 	view     *node.View
@@ -129,7 +134,8 @@ func (l *leadership) remove(ctx context.Context, name string) error {
 	return nil
 }
 
-// change proposes the step that next returns for the current table, until it returns none.
+// change proposes the step that next returns for the current table of members, until it returns
+// none.
 func (l *leadership) change(ctx context.Context, next func(*member.Table) (*member.Change, error)) error {
 	if err := l.changing.Acquire(ctx, 1); err != nil {
 		return err

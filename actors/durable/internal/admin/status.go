@@ -71,8 +71,9 @@ func (c *cluster) status(ctx context.Context) (*pb.ClusterStatus, error) {
 	return s, nil
 }
 
-// notAdded returns the listed servers that the table has never had. A removed member is not one of
-// them, because it stays listed until this member restarts.
+// notAdded returns the servers that this member's configuration lists, but that have never been in
+// the cluster's table of members. A removed member is not one of them, because it stays listed
+// until this member restarts.
 func (c *cluster) notAdded(table *member.Table) (servers []*pb.Member) {
 	listed := c.Joiner.Report().Listed
 	for _, name := range slices.Sorted(maps.Keys(listed)) {

@@ -14,8 +14,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// A backup is a compressed snapshot. The cluster that it came from has issued further tokens and
-// revisions since, so reading one raises both, and the restored cluster repeats neither.
+// A backup is a compressed snapshot. The cluster that it came from has issued further fencing
+// tokens and event revisions since, so reading one raises both, and the restored cluster repeats
+// neither.
 
 // WriteBackup writes a compressed snapshot and closes state.
 func WriteBackup(ctx context.Context, out io.Writer, state machine.Snapshot) error {
@@ -45,7 +46,8 @@ func (r *Restored) PoolSizes() map[string]int {
 	return sizes
 }
 
-// ReadBackup restores a backup. The setting is a number or machine.AutoTokenFloor.
+// ReadBackup restores a backup. setting is the token floor, above which all new tokens will be: a
+// number, or machine.AutoTokenFloor to take it from the clock.
 func ReadBackup(backup io.Reader, setting lease.Token) (*Restored, error) {
 	zip, err := gzip.NewReader(backup)
 	if err != nil {

@@ -17,6 +17,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file encodes the engine's state for snapshots and backups: a header, followed by a stream of
+// protobuf records, each prefixed with its size.
+
 const (
 	// encodingVersion is the version of the state in snapshots and backups. Backups must stay
 	// readable, so it is independent of the format of the data directory.

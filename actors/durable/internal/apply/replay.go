@@ -10,7 +10,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 )
 
-// Replay returns the state after all entries of a stopped member, except those in skip.
+// Replay returns the state after all entries of a stopped member, except those in skip. It needs
+// neither Raft nor a running engine, so a data directory can be verified or backed up offline.
 func Replay(c *store.Contents, skip []EntryID) (*machine.Machine, error) {
 	state := machine.NewLive()
 	if c.Snapshot.Index > 0 {
@@ -54,12 +55,15 @@ func replayEntry(state *machine.Machine, e *raftpb.Entry) (err error) {
 	if p == nil {
 		return nil
 	}
+	// A proposal, which is a batch of commands, says how many commands precede it.
 	if applied := state.Stats().Applied; p.Applied != applied {
 		return fmt.Errorf("%w: it follows command %d, but the state is at command %d",
 			store.ErrCorrupt, p.Applied, applied)
 	}
 	for _, cmd := range p.Commands {
 		resp := state.Apply(cmd)
+		// The response to a client's request may be a rejection. Any other command responds only if
+		// it has failed.
 		if resp != nil && cmd.GetRequest() == nil {
 			return resp.GetError()
 		}

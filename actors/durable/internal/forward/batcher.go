@@ -12,10 +12,13 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
+// A follower sends the small calls of many sessions to the leader in shared batches. To fill them,
+// it may hold a keepalive back for a moment, if the session has time to spare.
+
 const (
-	// A shared batch has at most maxSharedCalls calls, and at most largeRequestBytes.
-	// Sessions with more than maxSharedLeases leases are not held, because their responses are
-	// large.
+	// A shared batch has at most maxSharedCalls calls, and at most largeRequestBytes. The
+	// keepalives of sessions with more than maxSharedLeases leases are not held back, because their
+	// responses are large.
 	maxSharedCalls  = 128
 	maxSharedLeases = 8
 	// framingBytes is the most that a shared batch adds to the size of a request.
@@ -42,7 +45,7 @@ const (
 // the members can least afford it.
 type batcher struct {
 	// forward sends calls to the current leader. It calls settled once, when the leader has
-	// answered or parked all of them.
+	// answered all of them, or parked them as long polls.
 	forward func(calls []*sequencer.Call, settled func())
 
 	mu       sync.Mutex

@@ -13,6 +13,9 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
+// This file has the two requests that work before a member has joined a cluster: Probe asks it to
+// describe itself, and Invite makes it join.
+
 const (
 	// reportPath responds with a Report.
 	reportPath = "/report"
@@ -29,7 +32,8 @@ type Report struct {
 	Joined bool `json:"joined"`
 	// Stored is where its log ended when it started.
 	Stored store.Position `json:"stored"`
-	// Listed and TokenFloor are its settings.
+	// Listed and TokenFloor are its settings: the addresses of all members by name, and the number
+	// above which fencing tokens begin.
 	Listed     map[string]string `json:"listed"`
 	TokenFloor lease.Token       `json:"token_floor"`
 	// Version is the newest cluster version that it supports.

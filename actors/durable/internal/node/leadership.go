@@ -11,14 +11,17 @@ import (
 // Winning an election does not yet let the state machine lead. The winner first proposes an entry
 // that starts its term. Once that is applied, so is everything from earlier terms, and only then
 // may the sequencer timestamp requests.
+//
+// The rest of the program learns who leads from the View, which this file keeps in step with Raft.
 
-// startDueWork starts what is due in Raft's current state.
+// startDueWork starts what is due in Raft's current state: the election of a sole voter, the first
+// entry of a new leader, or a transfer of leadership.
 func (l *loop) startDueWork() {
 	status := l.raft.BasicStatus()
 	term := status.GetTerm()
 	isLeader := status.RaftState == raft.StateLeader
 
-	// The table is current only once everything that is committed has been applied.
+	// The table of members is current only once everything that is committed has been applied.
 	isAlone := status.Applied == status.GetCommit() && l.Members().IsOnlyVoter(l.config.Self.ID)
 	if isAlone && status.RaftState == raft.StateFollower {
 		_ = l.raft.Campaign() // it never fails

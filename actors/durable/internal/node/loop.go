@@ -13,6 +13,9 @@ import (
 	"github.com/leasekeeper/lkactor/actors/durable/internal/store"
 )
 
+// This file is the goroutine that owns Raft. It alternates between events (clock ticks, entries to
+// propose and other members' messages) and the work that Raft asks for; see ready.go.
+
 const (
 	// electionTicks is Config.Timeout in ticks. The leader sends a heartbeat on every tick.
 	electionTicks = 10
@@ -34,7 +37,7 @@ type loop struct {
 
 	applied store.Position
 	// leader is the last leader that has sent a message. A member that lags may not have it in its
-	// table.
+	// table of members.
 	leader member.Member
 
 	// Each of these is the last term in which something has happened, or 0.
@@ -42,7 +45,8 @@ type loop struct {
 	announcedTerm   uint64 // this member has proposed StateMachine.TermStart
 	establishedTerm uint64 // StateMachine.Establish was called
 
-	// catchUp is the commit index in the first append or snapshot from the leader of a term.
+	// catchUp is the commit index in the first append or snapshot from the leader of a term. A
+	// follower counts as caught up once it has applied that much.
 	catchUp store.Position
 
 	leading  uint64    // the term that the state machine leads, or 0

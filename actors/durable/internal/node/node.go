@@ -16,6 +16,9 @@ import (
 	"github.com/leasekeeper/lkactor/actors/durable/internal/store"
 )
 
+// This file is the node's API. One goroutine, the loop, owns Raft. The methods of Node either send
+// it an event, or read what it has published.
+
 const (
 	// maxEvents limits the events that wait for the loop. Beyond it, messages are dropped.
 	maxEvents = 1024

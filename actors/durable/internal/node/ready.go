@@ -13,7 +13,8 @@ import (
 	"github.com/leasekeeper/lkactor/actors/durable/internal/store"
 )
 
-// handleReady does the work that Raft has accumulated, in the order that raft.Ready requires.
+// handleReady does the work that Raft has accumulated, in the order that raft.Ready requires: it
+// writes to the log, sends messages, and applies the committed entries.
 func (l *loop) handleReady() error {
 	if l.raft.HasReady() {
 		rd := l.raft.Ready()
@@ -71,8 +72,9 @@ func (l *loop) write(rd raft.Ready) error {
 	if n := len(rd.Entries); n > 0 {
 		l.config.Machine.Stored(rd.Entries[0].GetIndex(), rd.Entries[n-1].GetIndex())
 	}
-	// A member that forgot that a change has committed could wait forever for the vote of the
-	// member that the change has removed.
+	// Raft needs no sync if only the commit index has moved, but a change of members does. A member
+	// that forgot that such a change has committed could wait forever for the vote of the member
+	// that the change has removed.
 	if !rd.MustSync && slices.ContainsFunc(rd.CommittedEntries, isChange) {
 		return s.Sync()
 	}
@@ -154,6 +156,8 @@ func (l *loop) restore() error {
 	return nil
 }
 
+// publishProgress updates what Node.Progress returns. The member has caught up once it has applied
+// the first entry of the current term and, as a follower, everything up to l.catchUp.
 func (l *loop) publishProgress() {
 	isEstablished := l.establishedTerm != 0 && l.establishedTerm == l.syncedTerm
 	follows := l.catchUp.Term == l.establishedTerm && l.applied.Index >= l.catchUp.Index

@@ -19,8 +19,8 @@ import (
 // before Raft sees them, because Raft trusts its input.
 
 // Receive passes a message to the loop, or drops it if the loop is too far behind. It never blocks,
-// because that would hide later messages from the view. It returns an error if the message is
-// invalid.
+// because a later message may show that another member has become the leader. It returns an error
+// if the message is invalid.
 func (n *Node) Receive(from member.Member, m *raftpb.Message) error {
 	isAddressed := m.GetFrom() == from.ID && m.GetTo() == n.config.Self.ID && m.GetTerm() > 0
 	if !isAddressed || !isBetweenMembers(m.GetType()) {

@@ -17,6 +17,9 @@ import (
 	"github.com/leasekeeper/lkactor/actors/durable/internal/store"
 )
 
+// This file decides when to take a snapshot, which lets the log be compacted, and sends snapshots
+// to the followers that are too far behind. Both run in the background, so that Raft keeps going.
+
 const (
 	// The log grows by half the size of a snapshot before the next one, within these limits, so
 	// that snapshots do not dominate the disk traffic. The log holds two such intervals, on disk
@@ -133,7 +136,8 @@ func listsAll(s store.Snapshot, members *member.Table) bool {
 	})
 }
 
-// A storage withholds a snapshot from Raft until it lists every member.
+// A storage withholds the newest snapshot from Raft if it does not list every member. isDue then
+// starts one that does.
 type storage struct {
 	*store.Store
 	members func() *member.Table

@@ -29,7 +29,8 @@ func withPortHint(ctx context.Context, err error) error {
 	return fmt.Errorf("%w; %s", err, portHint)
 }
 
-// A RefusedError means that a member has received a request, and has not acted on it.
+// A RefusedError means that a request has had no effect: it was never sent, or the member has
+// declined to act on it.
 type RefusedError struct{ Reason string }
 
 func (e *RefusedError) Error() string { return e.Reason }

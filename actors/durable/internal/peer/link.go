@@ -20,7 +20,8 @@ const maxOutbox = 256
 
 var errConnecting = errors.New("still connecting")
 
-// A link is the connection on which this member sends to another. It reconnects until it is closed.
+// A link is the connection on which this member sends to another. Its Raft stream is one HTTP
+// request whose endless body carries the Raft messages. It reconnects until it is closed.
 type link struct {
 	to     member.Member
 	outbox chan *raftpb.Message
@@ -59,6 +60,7 @@ func (l *link) run(ls *Links) {
 	failingSince := time.Now()
 	for {
 		err := l.stream(ls, l.to)
+		// The member may have moved, so if its known address fails, try the one that it announces.
 		moved := l.to
 		moved.Address = ls.announced(l.to.ID)
 		neverConnected := l.state.Load().conn == nil

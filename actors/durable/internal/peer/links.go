@@ -26,7 +26,8 @@ const (
 
 	// maxMessageBytes limits a Raft message. It is far above the size of the largest proposal.
 	maxMessageBytes = 64 << 20
-	// maxInboundLinks limits the links to senders that the table does not list.
+	// maxInboundLinks limits the links to senders that this member's table of members does not
+	// list.
 	maxInboundLinks = 32
 )
 

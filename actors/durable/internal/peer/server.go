@@ -17,7 +17,7 @@ import (
 
 const (
 	// maxStreams limits the requests on one connection. It is above what the quotas allow, because
-	// a parked call occupies a stream, and keepalives must not wait for one.
+	// each forwarded long poll occupies a stream, and keepalives must not wait for a free one.
 	maxStreams = 1 << 21
 	// maxUnreadBytes limits the request bodies of a connection that no handler has read yet.
 	maxUnreadBytes = 1 << 20
@@ -29,7 +29,8 @@ type Audience int
 const (
 	// Anyone includes members of other clusters or of none, if they have a valid certificate.
 	Anyone Audience = iota
-	// SameCluster includes the members of this cluster that the table does not list yet.
+	// SameCluster includes the members of this cluster that this member's table of members does not
+	// list yet.
 	SameCluster
 	// KnownMembers are those in the table.
 	KnownMembers

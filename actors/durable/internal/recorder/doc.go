@@ -1,4 +1,5 @@
-// Package recorder maintains a directory of history files (E3) without ever delaying the engine.
+// Package recorder writes the engine's events to a directory of history files, from which operators
+// can later tell what happened to a lock (E3). It never delays the engine.
 //
 //	Append ──▶ bounded buffer ──▶ writer ──▶ NAME.ndjson ──▶ archiver ──▶ NAME.ndjson.zst
 //

@@ -15,6 +15,9 @@ import (
 	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
 )
 
+// This file reads a data directory into memory, and checks its snapshots and log against each
+// other. It writes nothing, so a corrupt directory stays as it was found.
+
 // Contents is what a data directory holds. All of it has been verified.
 type Contents struct {
 	// Identity has the ID 0 if the directory is new.
@@ -23,11 +26,12 @@ type Contents struct {
 	Snapshot Snapshot
 	// Entries continue the snapshot. The last ones may not be committed.
 	Entries []*raftpb.Entry
-	// Members is the table after the entries that are known to be committed.
+	// Members is the table of members after the entries that are known to be committed.
 	Members *member.Table
 	// Ignored says what is wrong with each corrupt snapshot. The log makes up for them.
 	Ignored []error
-	// Rollback is the argument of [Store.RecordRollback], or nil if it was never called.
+	// Rollback is why this member must not start again, if it has noticed that a directory was
+	// replaced by an old copy, and otherwise nil. See [Store.RecordRollback].
 	Rollback error
 
 	state *raftpb.HardState
@@ -44,7 +48,8 @@ func (c *Contents) End() Position {
 
 // HasCluster reports whether the member belongs to its cluster for good.
 func (c *Contents) HasCluster() bool {
-	// A list of several founders is tentative until the first snapshot has been written from it.
+	// A list of several founders, the cluster's first members, is tentative until the first
+	// snapshot has been written from it.
 	isFinal := c.Identity.Cluster != uuid.Nil && len(c.Identity.Founders) <= 1
 	return isFinal || c.state.GetTerm() > 0
 }

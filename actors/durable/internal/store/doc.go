@@ -8,9 +8,12 @@
 //	lock         locked while the directory is open
 //	process      the ID of the process that opened it last
 //
+// A rollback means that the directory of this member or another was replaced by an old copy.
+//
 // A directory is always read and verified before anything is written to it, because opening the log
 // for writing erases whatever follows a corrupt record.
 //
-// Every cluster begins with a snapshot at index 1, which lists its founders. A member that is added
-// later receives a snapshot from the leader. So a log with entries always continues a snapshot.
+// Every cluster begins with a snapshot at index 1, which lists its first members, the founders. A
+// member that is added later receives a snapshot from the leader. So a log with entries always
+// continues a snapshot.
 package store

@@ -12,6 +12,10 @@ import (
 	"github.com/leasekeeper/lkactor/actors/durable/internal/files"
 )
 
+// This file has a store's background work. It deletes old snapshots and log files, notices if the
+// directory is moved, and syncs the mark: the small file that says how far the log must reach, so
+// that a lost end of the log is detected.
+
 // markSyncInterval is how long the mark may stay unsynced. A power cut hides corruption of the
 // entries that were written in that time.
 const markSyncInterval = time.Second

@@ -100,7 +100,8 @@ func scanLog(dir string) (*scan, error) {
 	s := &scan{state: new(raftpb.HardState)}
 	for i, segment := range segments {
 		err := s.readFile(segment.path)
-		// The mark decides later whether this is really the end of an interrupted write.
+		// This may be the end of an interrupted write, or corruption. The mark, a separate file
+		// that says how far the log must reach, decides that later.
 		s.torn = i == len(segments)-1 && errors.Is(err, io.ErrUnexpectedEOF)
 		if _, isIO := errors.AsType[*fs.PathError](err); isIO {
 			return nil, err

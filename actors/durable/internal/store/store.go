@@ -19,7 +19,8 @@ import (
 )
 
 // firstTerm is the term of a cluster's first snapshot. It is above every type of entry in the log,
-// which lets a scan tell the record of a state from that of an entry.
+// which lets scan.add tell a record with Raft's state from one with an entry: the two encode the
+// term and the type in the same field.
 const firstTerm = 2
 
 // Options configures [Open]. All fields are optional.
@@ -252,7 +253,9 @@ func (s *Store) Save(state *raftpb.HardState, entries []*raftpb.Entry) error {
 	return s.memory.Append(entries)
 }
 
-// prepareOverwrite lowers the mark if the log has entries from an index onward.
+// prepareOverwrite lowers the mark if the log has entries from an index onward. The mark is the
+// file that says how far the log must reach, so after a crash the overwritten entries would
+// otherwise look like lost ones.
 func (s *Store) prepareOverwrite(index uint64) error {
 	if index > s.log.mark.Last.Index {
 		return nil
