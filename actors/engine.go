@@ -50,8 +50,8 @@ type Journal interface {
 // every time, which suits tests. In a program, set a Journal, set TokenFloor to [AutoTokenFloor],
 // or do both.
 type Config struct {
-	// Name is the ID of the sequencer actor, by which Proto.Actor remote peers address it. The
-	// default is unique.
+	// Name is the ID of the sequencer, the actor that puts all requests in order. Proto.Actor
+	// remote peers address the engine by it. The default is unique.
 	Name string
 
 	// Journal makes the state survive restarts; see durable.Open. The engine starts and stops the
@@ -61,8 +61,8 @@ type Config struct {
 
 	// TokenFloor makes all new tokens higher than this value, which is at most 2^61, or
 	// [AutoTokenFloor]. Use AutoTokenFloor if a fenced store can outlive the engine's state. All
-	// members of a cluster need the same setting. Raising a number on existing state makes the
-	// built-in store reject the current holders' writes.
+	// members of a cluster need the same setting. If you raise a numeric floor on existing state,
+	// the built-in store rejects the writes of those current holders whose tokens are below it.
 	TokenFloor Token
 
 	// Quota limits the combined resources of all in-process clients. It also supplies the default

@@ -16,6 +16,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file writes the engine's log for operators: deadlocks, revocations, expiries, changes of a
+// pool's size and rejected requests. Clients can cause these at any rate, so they are throttled.
+
 const (
 	// maxPendingRecords is the number of log records that may wait for a slow handler.
 	maxPendingRecords = 256
@@ -76,7 +79,8 @@ func (l *engineLog) close() {
 	<-l.done
 }
 
-// event logs the events that an operator may need to know about.
+// event logs the events that an operator may need to know about. For an expiry, silence is how long
+// the session had gone without a keepalive.
 func (l *engineLog) event(e *lease.Event, silence feed.Silence) {
 	switch {
 	case e.Type == lease.EventDeadlock:

@@ -14,6 +14,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer"
 )
 
+// This file defines the engine's OpenTelemetry metrics. Most counters and histograms follow the
+// engine's events (see recordEvent), and the gauges are read when they are collected (see observe).
+
 // reportTimeout limits how long a collection waits for the sequencer. It is well below the usual
 // timeout of a scrape.
 const reportTimeout = 2 * time.Second
@@ -237,8 +240,9 @@ func (m *metrics) recordEvent(e *lease.Event) {
 		m.aborting = false
 		// A request that never waits, or takes the place of another, does not lengthen the queue.
 		replaces := e.Detail != nil && e.Detail.Predecessor != nil
-		// A set, which asks for several locks, counts only in its first queue. It can join a later
-		// one ahead of younger requests, and its position is then not that queue's length (N15).
+		// A set, which is one request for several locks, counts only in its first queue. It can
+		// join a later one ahead of younger requests, and its position is then not that queue's
+		// length (N15).
 		hasWaited := e.Since < e.At
 		if e.Cause == 0 && !replaces && !hasWaited {
 			m.queueLength.Record(ctx, float64(e.Position))
@@ -255,8 +259,9 @@ func (m *metrics) recordEvent(e *lease.Event) {
 			m.waitTime.Record(ctx, time.Duration(e.Waited).Seconds(), granted...)
 		}
 	case lease.EventWithdrawn:
-		// Each wait is recorded once, when it is over. That of a replaced request goes on in the
-		// higher version that replaces it (N13), and that of a set in the queue to which it moves.
+		// Each wait is recorded once, when it is over. It is not over if a request with a higher
+		// version (the option Latest) replaces this one and inherits its wait (N13), or if a set
+		// only moves to another queue.
 		goesOn := e.Cause == lease.CauseReplaced || e.Cause == lease.CauseMoved
 		skippedAtOnce := e.Cause == lease.CauseDone && e.Waited == 0
 		if !goesOn && !skippedAtOnce {
