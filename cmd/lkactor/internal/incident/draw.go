@@ -15,14 +15,17 @@ import (
 )
 
 // writeTimeline draws the selected events as HTML or SVG. It also passes the chart the events
-// before --from, because a lease that began earlier can reach into the period.
+// before --from, because a lease that began earlier can reach into the period. Outages and the
+// sizes of pools are passed regardless of --lock and --client, because they affect jobs that they
+// do not name.
 func (f *explainFlags) writeTimeline(cmd *cobra.Command, log *trace.Log, w io.Writer) error {
 	chart := timeline.Chart{Title: cmp.Or(f.title, filepath.Base(log.Name)), Moves: f.moves}
 	write := chart.WriteHTML
 	if f.format == "svg" {
 		write = chart.WriteSVG
 	}
-	log.Zone = time.UTC // as on the chart's axis
+	// The times in the events' texts must match the chart's axis, which is in UTC.
+	log.Zone = time.UTC
 	err := f.each(cmd, log, func(e *trace.Event) error {
 		if !isAfter(e.At, f.to) {
 			chart.TrackSizes(e)

@@ -13,6 +13,10 @@ import (
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
 )
 
+// This file writes the text and JSON output of "lkactor explain". A gap is a period that is missing
+// from the recorded history. A move is a job that asked for several locks leaving the queue of one
+// for that of another.
+
 // maxLosses is the number of lost leases that are explained after the events.
 const maxLosses = 20
 
@@ -30,7 +34,8 @@ func (f *explainFlags) writeState(cmd *cobra.Command, log *trace.Log, w io.Write
 			warning := fmt.Sprintf("the service may have been down at that time: at %s, %s", e.At, e.Text)
 			log.Warnings = append(log.Warnings, warning)
 		}
-		// The leases that are repeated after a gap were granted before it, so stop for good.
+		// After a gap, the history repeats the leases that still exist, with the times of their
+		// grants. Those can be before --at, so ignore everything after the first later event.
 		if isAfter(e.At, f.to) {
 			passed = true
 		}

@@ -1,4 +1,6 @@
-// Package check compares the recorded results of a plain log with the rules.
+// Package check compares the recorded results of a plain log with those that the rules in
+// docs/reference/rules.md require. A plain log is a JSON list of timestamped lock operations,
+// without sessions.
 package check
 
 import (
@@ -124,6 +126,7 @@ func (c *comparison) compare(op *plain.Operation, recorded string, line Line) {
 	}
 	lacksName := func(scope string) bool { return strings.HasSuffix(scope, " ") }
 	scopes = slices.DeleteFunc(scopes, lacksName)
+	// A status or a repeat can involve any lock, so any earlier difference may explain its result.
 	spansLocks := op.Kind == plain.Status || op.Kind == plain.Repeat
 	follows := spansLocks && len(c.diverged) > 0
 	for _, scope := range scopes {

@@ -13,7 +13,9 @@ import (
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
 )
 
-// A Verdict is the overall result of a check.
+// A Verdict is the overall result of checking a log's recorded results against the rules. It
+// follows from the findings. A problem is a result that breaks a rule. A doubt is a reason why the
+// log might not show a problem, such as a missing result.
 type Verdict string
 
 // The verdicts. A problem outranks any doubt.
@@ -104,7 +106,7 @@ func newReport() *Report {
 	}
 }
 
-// count records an operation.
+// count records an operation. Its owner is the client that sent it.
 func (r *Report) count(event, lock, owner string) {
 	r.Events[event]++
 	r.locks[lock] = true

@@ -22,6 +22,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
+// This file implements "lkactor replay". Its input is a plain log: a JSON list of timestamped lock
+// operations, without sessions.
+
 const replayHelp = `Run the operation log in FILE, or on standard input, against a fresh lock
 service, and print the result of every operation in order. On a terminal, each
 operation is shown next to its result, and an invalid one with the reason.
@@ -38,8 +41,8 @@ results before the error have then been printed.`
 // operationWidth is the width of the column of operations on a terminal.
 const operationWidth = 56
 
-// gcPercent is the default for GOGC on actors. A replay keeps most of the actors that it spawns, so
-// frequent collections would scan their stacks and free little.
+// gcPercent is the default for GOGC unless --inline is set. Such a replay runs on actors and keeps
+// most of those that it spawns, so frequent collections would scan their stacks and free little.
 const gcPercent = 400
 
 type replayFlags struct {

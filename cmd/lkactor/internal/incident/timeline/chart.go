@@ -147,7 +147,8 @@ func (c *Chart) Add(e *trace.Event, visible bool) error {
 		c.outages = append(c.outages, e)
 	}
 	_, drawn := symbolFor(e.Kind)
-	// A repeated size may be months old, and would stretch the time range that far.
+	// A history file begins by repeating the pool sizes that are in force, as operation 0. Such a
+	// size may be months old, and would stretch the time range that far.
 	isOldSize := e.Kind == trace.SizeSet && e.Operation == 0
 	if !drawn || isOldSize || e.Lock == "" || !e.At.Valid {
 		return nil

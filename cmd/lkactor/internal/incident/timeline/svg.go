@@ -13,6 +13,9 @@ import (
 	"time"
 )
 
+// This file draws a chart as a static SVG picture. Time runs from left to right, and each lock has
+// a horizontal lane, with bars for its leases and waits and markers for its other events.
+
 // Limits of a static picture.
 const (
 	maxSVGLanes  = 100

@@ -25,7 +25,9 @@ func (t *tracer) deadlock(e *Event, d *lease.Deadlock) {
 	e.others = append(e.others, d.Members...)
 	for _, w := range d.Through {
 		blocker := "held by " + escape.Quoted(w.Blocker.Name)
-		if w.Token == 0 && t.zone == nil { // in a history, the edge is redacted
+		// In a plain log of operations, which has no time zone, a blocker without a token is queued
+		// ahead. In a server's history, a missing token means that the reader may not see the lock.
+		if w.Token == 0 && t.zone == nil {
 			blocker = "queued behind " + escape.Quoted(w.Blocker.Name)
 		}
 		e.Locks = append(e.Locks, w.Lock)
@@ -40,7 +42,9 @@ func (t *tracer) deadlock(e *Event, d *lease.Deadlock) {
 	}
 }
 
-// isCutOff reports whether a cycle from a history visibly ends before it returns to the victim.
+// isCutOff reports whether a cycle from a history, which records only the first waits of a long
+// one, visibly ends before it returns to the victim. An age identifies a session. If the last wait
+// is hidden from the reader, isCutOff cannot tell.
 func isCutOff(d *lease.Deadlock) bool {
 	last := d.Through[len(d.Through)-1]
 	redacted := last.Token == 0

@@ -12,8 +12,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// NewDirectory returns the log that consists of the history files in dir, which may also be a data
-// directory. It can run once.
+// NewDirectory returns the log that consists of the history files in dir, in which a server has
+// recorded its events. dir may also be the server's data directory. [Log.Run] may be called only
+// once on the result.
 func NewDirectory(dir string) (*Log, error) {
 	if info, err := os.Stat(filepath.Join(dir, "history")); err == nil && info.IsDir() {
 		dir = filepath.Join(dir, "history")
@@ -26,7 +27,8 @@ func NewDirectory(dir string) (*Log, error) {
 		return nil, fmt.Errorf("%s has no history files; a server writes them to DATA/history", dir)
 	}
 
-	// The numbers of commands mean nothing across clusters, so only the latest one's files are read.
+	// A search orders events by the numbers of their commands. Those mean nothing across clusters,
+	// and a restore creates a new cluster, so only the files of the latest cluster are read.
 	var cluster string
 	for _, file := range slices.Backward(source.Files) {
 		cluster, err = history.ClusterOf(dir, file)

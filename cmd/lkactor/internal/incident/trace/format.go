@@ -28,7 +28,8 @@ func describeSession(c *lease.ClientInfo) string {
 	return text
 }
 
-// describeOptions returns the mode, version and value in parentheses, or "" for the defaults.
+// describeOptions returns the mode and the arguments of --latest and --once in parentheses, or ""
+// for the defaults.
 func (e *Event) describeOptions() string {
 	var options []string
 	if e.Shared {

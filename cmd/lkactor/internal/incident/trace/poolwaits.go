@@ -9,8 +9,9 @@ import (
 // maxRankedSizes is the number of sizes that a ranking lists for each lock.
 const maxRankedSizes = 3
 
-// poolWaits divides the waiting at one lock among the sizes that were in force (N16). It counts the
-// waiters instead of visiting them, so a resize takes the same time however long the queue is.
+// poolWaits shows how much waiting happened under each size of a pool, that is, each number of
+// slots that an admin has stored for a semaphore (N16). It counts the waiters instead of visiting
+// them, so a resize takes the same time however long the queue is.
 type poolWaits struct {
 	waiters int
 	counted Time       // the waiting up to this time has been added
@@ -39,7 +40,8 @@ func (p *poolWaits) advance(from, to Time) {
 	p.counted = to
 }
 
-// resize ranks the current size, and replaces it.
+// resize replaces the current size. It keeps the old one in ranked if that is among the sizes with
+// the most waiting.
 func (p *poolWaits) resize(next Pool) {
 	if p.current != nil && p.current.seconds > 0 {
 		p.ranked = append(p.ranked, p.current)

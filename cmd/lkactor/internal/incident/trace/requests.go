@@ -13,7 +13,8 @@ import (
 )
 
 // This file describes the life of a request: how it is queued, granted or skipped, and how it or
-// its lease ends.
+// its lease ends. A set is a request for several locks. A request is skipped if a higher version
+// replaces it (--latest), or if a job has already succeeded for its value (--once).
 
 // maxNamedHolders is the number of holders that a sentence about a queued request names.
 const maxNamedHolders = 3
@@ -90,7 +91,9 @@ func (t *tracer) granted(e *Event, c *lease.ClientInfo) {
 	delete(l.waiters, e.Client)
 	l.holders[e.Client] = e
 	l.setOwner(e.Token, c)
-	if e.Operation == 0 { // a repeated grant is older than any loss
+	// Operation 0 is an old grant that a history file repeats at its start. It precedes any loss,
+	// so it is not the next holder after one.
+	if e.Operation == 0 {
 		return
 	}
 	for _, loss := range l.unreplaced {
@@ -99,8 +102,8 @@ func (t *tracer) granted(e *Event, c *lease.ClientInfo) {
 	l.unreplaced = nil
 }
 
-// describeSetGrant returns the words that follow a grant to a set. Only the last grant has the
-// wait, unless the reader will not see that one.
+// describeSetGrant returns the words that follow a grant to a set. Only the set's last grant says
+// how long it waited, unless the output is limited to another of its locks.
 func (t *tracer) describeSetGrant(e *Event) string {
 	text := fmt.Sprintf(", the last of its %d locks", e.SetSize)
 	if e.Partial {
@@ -137,8 +140,11 @@ func (t *tracer) ended(e *Event, change *lease.Event) {
 		e.Text = fmt.Sprintf("%s after waiting %s for its %d locks", l.lastChange, e.since(e.WaitStart), e.SetSize)
 		return
 	}
-	// The start itself knows of outages that the server has forgotten since. The end still has the
-	// right length if a new leader's clock is behind.
+	// There are two sources for when the lease or wait began: the event that started it, and
+	// change.Since. In a history, prefer the earlier. The starting event accounts for outages that
+	// the server has since forgotten, while change.Since gives the right length even if a new
+	// leader's clock is behind. A request with a version always uses its starting event, because
+	// change.Since may be inherited from a request that it replaced.
 	began := t.time(change.Since)
 	mayBeInherited := e.Kind == Withdrawn && e.Latest != 0
 	note := ""

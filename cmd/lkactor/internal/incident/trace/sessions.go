@@ -7,9 +7,11 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// sessions gives the sessions of a history unique names: NAME#AGE if another one that is known to
-// be open has the same name. A search may leave out when a session opens and ends, so a session is
-// also known for as long as it holds or awaits a lock.
+// sessions gives the sessions in a server's history unique names, so that sentences can tell them
+// apart. If another session that is known to be open has the same name, the new one is called
+// NAME#AGE, where the age is the number that the service gives each session as it opens. A search
+// of the history may leave out when a session opens and ends, so a session also counts as open for
+// as long as it holds or awaits a lock.
 type sessions struct {
 	byID  map[string]*session
 	names map[string]bool

@@ -7,7 +7,11 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// A Pool is the size that an admin has stored for a lock (N16).
+// This file describes the resizing of pools. A pool is a lock that jobs use as a semaphore, each
+// asking for a limit on the number of holders. An admin can store a size that replaces this limit,
+// and the size 0 pauses the pool (N16).
+
+// A Pool is the size that an admin has stored for a lock.
 type Pool struct {
 	Size      *uint32 `json:"size,omitzero"` // nil if none is stored, and 0 for a pause
 	ResizedBy string  `json:"resized_by,omitzero"`
@@ -112,8 +116,9 @@ func (h *historyTracer) poolOfRefusal(r *pb.Event) Pool {
 	return pool
 }
 
-// attributeToResize names the cause of a deadlock that no acquire has closed. The text of e must
-// describe only the victim so far.
+// attributeToResize names the resize that has caused a deadlock. A lower size can do that without
+// any new acquire, because a waiter then needs more holders to leave. The text of e must describe
+// only the victim so far.
 func attributeToResize(e *Event, r *pb.Event) {
 	trigger := r.ClosedBy
 	e.Pool = Pool{Size: trigger.Size, ResizedBy: trigger.User, ResizedAt: e.At}

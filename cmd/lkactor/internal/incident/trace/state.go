@@ -12,8 +12,9 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// A State holds the holders, queues and sizes that result from a sequence of events. The zero
-// value is empty.
+// A State holds the holders, queues and pool sizes that result from a sequence of events, so that
+// "lkactor explain" can show them as they were at one time. A size is a number of slots that an
+// admin has stored for a semaphore. The zero value is empty.
 type State struct {
 	claims map[holder]*Claim
 	queues map[string][]*Claim // by lock: the requests, in queue order
@@ -165,6 +166,8 @@ func (s *State) markCircular(claims []*Claim) {
 	if !slices.ContainsFunc(claims, mayPassHolders) {
 		return
 	}
+	// Rebuild the service's own wait-for graph from the claims, so that its search is not
+	// implemented twice.
 	var graph deadlock.Graph
 	var response deadlock.Response
 	var search deadlock.FindCircular

@@ -8,11 +8,13 @@ import (
 	"github.com/dustin/go-humanize/english"
 )
 
-// A Summary counts events. The zero value is ready to use.
+// A Summary counts events, for the totals at the end of "lkactor explain" and above a timeline. The
+// zero value is ready to use.
 type Summary struct {
 	// Partial is set if the events are only the problems and what explains them.
 	Partial bool
-	// HiddenMoves is the number of moves that the caller has left out.
+	// HiddenMoves is the number of moves that the caller has left out. In a move, a job that waits
+	// for several locks goes from the queue of one to that of another.
 	HiddenMoves int
 
 	Events int
@@ -59,14 +61,15 @@ func (s *Summary) Add(e *Event) {
 		}
 		s.deadlock = e
 	}
-	if e.Operation > 0 || kind == Gap { // a snapshot repeats earlier grants
+	// Operation 0 marks an earlier event that a history file repeats at its start.
+	if e.Operation > 0 || kind == Gap {
 		s.counts[kind]++
 	}
 }
 
-// isSameDeadlock reports whether two victims are those of one deadlock. The position does not
-// settle that: one command can let several requests for sets of locks move to other queues, and
-// each of them can close a deadlock of its own (N15).
+// isSameDeadlock reports whether two victims are those of one deadlock. Coming from the same
+// command is not enough: one command can move several waiting jobs to other queues, and each of
+// them can close a cycle of its own (N15).
 func isSameDeadlock(a, b *Event) bool {
 	return a.Position == b.Position && (a.closedBy == b.closedBy || a.hiddenDeadlock || b.hiddenDeadlock)
 }

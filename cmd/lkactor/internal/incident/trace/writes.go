@@ -28,7 +28,9 @@ func (t *tracer) wrote(e *Event, action string) {
 	l := t.lock(e.Lock)
 	e.Kind = Wrote
 	e.setClient(l.owners[e.Token])
-	// MarkDone accepts an old token for a value that is already recorded, and writes nothing (N14).
+	// MarkDone, which records that a --once job has succeeded, accepts an old token if the job's
+	// value is already recorded. It then writes nothing, so it cannot make a later write stale
+	// (N14).
 	isRepetition := e.Once != "" && l.lastWrite != nil && e.Token < l.lastWrite.Token
 	if !isRepetition {
 		l.lastWrite = e
