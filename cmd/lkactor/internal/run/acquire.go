@@ -22,6 +22,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
+// This file implements "lkactor acquire", which exits while its locks stay held. It leaves its
+// session open without keepalives, and prints the session's ID for "lkactor renew" and "release".
+
 // acquireFlags holds the flags of lkactor acquire.
 type acquireFlags struct {
 	lockFlags

@@ -13,6 +13,10 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file builds the environment variables that tell a job about its leases: directly for
+// "lkactor run", and as shell commands for "lkactor acquire". They include the leases of the job's
+// parents, which are the enclosing runs and the earlier acquires of the calling shell.
+
 // sessionVariable names the session that renew and release act on.
 const sessionVariable = "LKACTOR_SESSION"
 

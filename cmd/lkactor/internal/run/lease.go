@@ -11,6 +11,9 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
+// This file reads a job's leases from the environment that "lkactor run" or "acquire" has set.
+// LKACTOR_LEASES lists them as JSON, and refers to files if the list is too long for a variable.
+
 const leasesVariable = "LKACTOR_LEASES"
 
 // maxNamesInError limits the locks that an error lists.

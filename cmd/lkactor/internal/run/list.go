@@ -12,6 +12,9 @@ import (
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 )
 
+// This file writes LKACTOR_LEASES, the JSON list of a job's leases. The list includes those of the
+// job's parents, which are the enclosing runs and the earlier acquires of the calling shell.
+
 // maxListBytes is the size above which a job's leases go into a file. Linux starts no program with
 // a variable of 128 KiB, and a shell may join several lists.
 const maxListBytes = 32 << 10

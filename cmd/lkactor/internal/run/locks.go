@@ -15,6 +15,9 @@ import (
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/run/guard"
 )
 
+// This file acquires and holds the locks of "lkactor run" and "acquire". For run, it also computes
+// the deadline for the guard, the process that kills the job before its leases expire.
+
 // withLocks runs work as a job with the flags' locks and the given TTL. ctx limits only the wait.
 // If the work has not started, the error has an exit code.
 func (f *lockFlags) withLocks(
@@ -102,8 +105,8 @@ type heldLocks struct {
 	gaveUp bool
 }
 
-// abandon releases the locks of a job that never started, so that they leave no minimum hold. It
-// does not wait: the session finishes the releases when it closes.
+// abandon releases the locks of a job that never started, so that --min-hold does not keep them
+// unavailable. It does not wait: the session finishes the releases when it closes.
 func (h *heldLocks) abandon() {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()

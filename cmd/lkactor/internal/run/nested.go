@@ -15,6 +15,10 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file handles a job that starts while its caller already holds locks, because it runs inside
+// another "lkactor run" or in a shell that has sourced the output of "lkactor acquire". The job
+// inherits those leases through the environment, and must not wait for their locks.
+
 // parents describes the enclosing runs, and the earlier acquires of the calling shell.
 type parents struct {
 	sessions []string

@@ -11,6 +11,11 @@ import (
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/run/guard"
 )
 
+// This file decides how "lkactor run" ends once its command has: whether --once records a success,
+// and whether a lost lease overrides the command's exit code. It combines what the client knows
+// with the result of the guard, the process that stops the command before its lease expires.
+// heldLocks.gaveUp means that run gave the leases up because their deadline was near.
+
 // errCommandFailed keeps the client from recording --once. The guard's result has the details.
 var errCommandFailed = errors.New("the command failed")
 
@@ -25,6 +30,7 @@ func (h *heldLocks) conclude(skip *skipFlags, result guard.Result) error {
 		return errCommandFailed
 	case skip.once == "":
 		return nil
+	// A command that was told to stop may exit with 0 before its work is complete.
 	case result.Interrupted && (h.gaveUp || h.loss() == nil):
 		return cli.Exitf(cli.ExitInterrupted, "the work succeeded, but %q %w, so it may be repeated: "+
 			"it had been told to stop, and may be incomplete", skip.once, client.ErrNotRecorded)

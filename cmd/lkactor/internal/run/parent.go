@@ -13,8 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Many CI systems cancel a step by killing only its shell. An acquire that outlived its shell would
-// get locks that no later step uses or releases.
+// This file makes "lkactor acquire" give up when its parent process ends. Many CI systems cancel a
+// step by killing only its shell. An acquire that outlived its shell would get locks that no later
+// step uses or releases.
 
 const parentCheckInterval = 100 * time.Millisecond
 
@@ -36,6 +37,7 @@ var errOrphaned = errors.New("gave up the locks, because the parent process has 
 	"to let acquire outlive it, use nohup")
 
 // orphaned reports whether the parent process has ended, and this one is not meant to outlive it.
+// An ignored SIGHUP, as under nohup, shows that it is meant to.
 func orphaned() bool {
 	parentEnded := orphanedAtStart || os.Getppid() != originalParent
 	return parentEnded && !signal.Ignored(syscall.SIGHUP)

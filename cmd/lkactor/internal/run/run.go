@@ -19,6 +19,10 @@ import (
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/run/guard"
 )
 
+// This file implements "lkactor run". This process acquires the locks and keeps them alive. The
+// command runs under a second process, the guard, which kills it before the leases expire even if
+// this process dies or is stopped.
+
 const (
 	// maxSessionNameBytes is the service's limit for a name.
 	maxSessionNameBytes = 1 << 10
@@ -206,8 +210,10 @@ func (r *runFlags) conflictExit(ctx context.Context, err error) error {
 	case r.conflictCode != cli.ExitOK, errors.Is(err, client.ErrReplaced):
 		// A replacement is never silent, because a wrong version would block all later jobs.
 		return &cli.CodeError{Code: r.conflictCode, Err: err}
+	// With --latest, giving up must not look like success: no other job will do this work, and this
+	// one may have replaced older jobs in the queue.
 	case r.skip.latest != 0:
-		return err // no job will do this work, and this one may have replaced others
+		return err
 	}
 	return nil
 }

@@ -15,7 +15,9 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/record"
 )
 
-// skipFlags holds the flags with which run may skip its command. They apply to its only --lock.
+// skipFlags holds the flags with which "lkactor run" may skip its command: --latest if a job with a
+// higher version is waiting or has run, and --once if a job has already succeeded for the same
+// value. They apply to the job's only --lock, which remembers the version and the values.
 type skipFlags struct {
 	latest version
 	once   string

@@ -16,6 +16,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file limits and reports the wait of "lkactor run" and "acquire" for their locks, and
+// explains why a wait has failed.
+
 var (
 	errWaitOver       = fmt.Errorf("--wait has elapsed: %w", context.DeadlineExceeded)
 	errConnectTimeout = fmt.Errorf("no response within --connect-timeout: %w", context.DeadlineExceeded)

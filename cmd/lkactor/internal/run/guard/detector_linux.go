@@ -14,6 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// The wrapper is the process of "lkactor run". It shares the caller's process group with the job,
+// and must forward to the job only the signals that the job has not received itself.
+
 const (
 	// broadcastDelay is how long to wait for a signal to reach the detector too. Some senders, such
 	// as systemd and timeout(1), signal processes one by one.

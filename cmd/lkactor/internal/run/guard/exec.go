@@ -11,6 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// This file starts a job's command as a shell would, including the exit codes 126 and 127.
+
 // defaultPath is searched if PATH is not set.
 const defaultPath = "/bin:/usr/bin"
 

@@ -32,6 +32,7 @@ func (g *guard) terminate(now, killAt time.Duration) {
 		return
 	}
 
+	// Listing the processes may be slow, and must leave the job most of its time to clean up.
 	parents := g.job.processes((killAt - now) / 4)
 	waiting := make(map[int]int)
 	for pid, parent := range parents {
