@@ -16,6 +16,8 @@ import (
 	"time"
 )
 
+// This file creates the CAs and certificates that "lkactor cluster init" and "update" write.
+
 const (
 	certificateValidity = 10 * 365 * 24 * time.Hour
 	// authorityValidity is longer, because renewing a certificate keeps its CA.

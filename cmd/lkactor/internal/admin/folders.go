@@ -20,6 +20,10 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/access"
 )
 
+// This file reads and writes the directory of "lkactor cluster init" and "update". It has one
+// folder for each member, which the operator copies to that member's machine, and one for the
+// admin, which alone has the keys of the CAs.
+
 const (
 	adminFolder = "admin"
 	adminUser   = "admin"

@@ -13,6 +13,9 @@ import (
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 )
 
+// This file implements "lkactor cluster init" and "update". They only write files (a setup, see
+// folders.go) and print the steps that the operator must take next. They never contact a server.
+
 const (
 	membersUsage    = "`LIST` of all members: a=HOST,b=HOST,c=HOST"
 	sharedNameUsage = "DNS `NAME` with the addresses of all members"

@@ -11,6 +11,9 @@ import (
 	"sync"
 )
 
+// This file parses and checks the flags --members and --shared-name of "lkactor cluster init" and
+// "update".
+
 const (
 	defaultMemberPort = 7421
 	// clientPortOffset is how far a member's port for clients lies below its port for members.
@@ -147,7 +150,8 @@ func checkMembers(members []member) error {
 	return nil
 }
 
-// checkSharedName returns an error if name is set, but cannot stand for all members.
+// checkSharedName returns an error if name is set, but cannot be the shared name: the one DNS name
+// through which clients reach all members.
 func checkSharedName(name string, members []member) error {
 	if name == "" {
 		return nil
@@ -171,9 +175,11 @@ func checkSharedName(name string, members []member) error {
 	return nil
 }
 
-// checkOverlap returns an error if the new members of a list could form a second cluster. They
-// start on empty directories, and wait only if a listed member has a cluster. The kept members may
-// have lost their disks, so the dropped ones must not have a quorum of their own.
+// checkOverlap returns an error if the members that next adds could form a second cluster. New
+// members start on empty directories, and refrain from forming a cluster only if a member in their
+// list already has one. The members that next keeps may have lost their disks, and so cannot be
+// relied on for that. The members that it drops must therefore be too few to go on as a quorum of
+// the old cluster.
 func checkOverlap(previous, next []member) error {
 	kept := 0
 	for _, m := range next {

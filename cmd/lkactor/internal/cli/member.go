@@ -46,7 +46,8 @@ func SetFromEnvironment(flags *pflag.FlagSet) (err error) {
 	return err
 }
 
-// A SkipList is the value of --skip-entry.
+// A SkipList is the value of --skip-entry: the Raft log entries to leave out, because they cannot
+// be applied and would stop the server.
 type SkipList []durable.Skip
 
 // AddFlag adds --skip-entry to f.

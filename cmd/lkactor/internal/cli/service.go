@@ -13,6 +13,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file runs the commands that call the service, and turns their errors into exit codes and
+// advice.
+
 // commandTimeout limits an interactive command after it has connected.
 const commandTimeout = time.Minute
 

@@ -11,7 +11,9 @@ import (
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 )
 
-// NewWhy returns the command "lkactor why".
+// NewWhy returns the command "lkactor why", which finds root blockers: the sessions that others
+// wait for and that are not waiting themselves. With an argument, it prints the waits that lead to
+// one as a waitTree. Without, it prints an overview.
 func NewWhy() *cobra.Command {
 	var onlySession, onlyLock, all bool
 	cmd := &cobra.Command{

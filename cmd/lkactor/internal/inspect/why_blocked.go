@@ -12,6 +12,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file writes the last part of "lkactor why NAME": the sessions that NAME holds up. The
+// earlier parts, which say what NAME itself waits for, are already in the waitTree's text.
+
 // addBlocked adds the sessions that wait behind the lock and the sessions of the given name,
 // directly or through other sessions, unless they are in the text already.
 func (t *waitTree) addBlocked(ctx context.Context, name string) error {

@@ -13,6 +13,12 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file describes what "lkactor why" blames for a wait, and the command that ends it. A root
+// blocker is one that is not itself waiting. Besides a holder, it can be a minimum hold, which
+// keeps a lock unavailable after its lease has ended, or the pause of a pool. A pool is a
+// semaphore. An admin can store a size that replaces the limit which its jobs ask for, and the size
+// 0 pauses it.
+
 // A blocker is a holder, a minimum hold or a pause that keeps a lock from its waiters.
 type blocker struct {
 	lock    string
@@ -46,8 +52,9 @@ func (b *blocker) noteLowerSize(lock *pb.Lock, w *pb.Waiter) {
 	}
 }
 
-// blockersOf returns the minimum hold and the holders of lock. It leaves out a circular holder,
-// which is itself waiting for this lock's queue to move, because the queue depends on the others.
+// blockersOf returns the minimum hold and the holders of lock. It leaves out a circular holder: one
+// that has a slot of a semaphore and waits, through other sessions, for the same semaphore's queue.
+// Only the other holders can make that queue move.
 func blockersOf(lock *pb.Lock) (all []*blocker) {
 	if lock.MinHold != nil {
 		all = append(all, &blocker{lock: lock.Name, size: lock.Size, minHold: lock.MinHold})

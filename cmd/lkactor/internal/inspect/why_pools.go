@@ -13,6 +13,10 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file adds resized and paused pools to "lkactor why". A pool is a lock that jobs use as a
+// semaphore. An admin can store its size, the number of slots, and the size 0 pauses it. A pause
+// can be the root blocker, the cause at the end of a chain of waits.
+
 // maxPausedPools limits the paused pools in the overview. "lkactor pool list" has them all.
 const maxPausedPools = 10
 
@@ -80,7 +84,8 @@ func (t *waitTree) notePauseAsBlocker(lock *pb.Lock, w *pb.Waiter) {
 	}
 }
 
-// pausedRequests returns the paused pools of which s still needs a slot.
+// pausedRequests returns the paused pools of which s still needs a slot. It leaves out those whose
+// slot s has already taken, and keeps while it waits for its other locks.
 func pausedRequests(s *pb.Session) (pools []string) {
 	for _, l := range s.Requested {
 		if cli.IsPause(l.Size) && l.Limit > 0 && l.State != pb.RequestedLock_STATE_KEPT {

@@ -12,6 +12,10 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file adds refusing leases to "lkactor why". A lease refuses a job if the job fails because
+// the lock is held, as with --wait 0s. Such a job is never in a queue, so without this list a hung
+// holder would seem to block nothing.
+
 // maxRefusingLeases limits a list of refusing leases. In a fleet, every running cron job has one,
 // and only the first ones are of interest.
 const maxRefusingLeases = 20

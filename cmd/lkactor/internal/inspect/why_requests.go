@@ -12,10 +12,15 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// This file adds to "lkactor why NAME" the locks that a waiting job has asked for. A job may ask
+// for several at once, but it is queued at only one of them at a time.
+
 // maxRequestedLines limits the locks that are listed for a request without --all.
 const maxRequestedLines = 10
 
-// requestedStates are the states of a requested lock, in the order in which they are listed.
+// requestedStates are the states of a requested lock, in the order in which they are listed. A busy
+// lock is not available to the job, a kept one is already held by it while it waits for the others,
+// and a free one could be granted now.
 var requestedStates = []struct {
 	state pb.RequestedLock_State
 	name  string

@@ -11,7 +11,12 @@ import (
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 )
 
-// unusedKey never has a value, so deleting it only raises the store's highest accepted token.
+// This file has what the subcommands of "lkactor once" and "lkactor latest" share when they change
+// what a lock remembers about earlier jobs. They acquire the lock for the change, so that it does
+// not race with a job.
+
+// unusedKey never has a value, so deleting it only raises the highest token that the lock's store
+// has accepted. That fences out earlier holders without changing any data.
 const unusedKey = "lkactor.fence"
 
 // An edit is a change to one of a lock's records, and what to print about it. The records are the

@@ -5,7 +5,9 @@ import (
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/run"
 )
 
-// publishingLease returns the job's lease on lock, or its only lease if lock is empty.
+// publishingLease returns the job's lease on lock, or its only lease if lock is empty. It refuses a
+// shared lease, whose holders would write at the same time. A semaphore's lease is accepted,
+// because the tokens of each slot are compared separately.
 func publishingLease(lock string) (run.Lease, error) {
 	l, err := run.JobLease(lock)
 	if err != nil {

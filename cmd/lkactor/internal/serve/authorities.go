@@ -7,8 +7,9 @@ import (
 	"fmt"
 )
 
-// authorities holds the CAs in use, and keeps those for clients apart from those for members. It
-// is used at startup and then only by the reloader, so it needs no lock.
+// authorities holds the CAs in use, and keeps those for clients apart from those for members.
+// Otherwise a client's certificate could pass for a member's, which controls every lock. It is used
+// at startup and then only by the reloader, so it needs no lock.
 type authorities struct {
 	client  []*x509.Certificate
 	cluster []*x509.Certificate

@@ -10,8 +10,9 @@ import (
 	"go.opentelemetry.io/otel/metric"
 )
 
-// exportMetrics reports which settings fail to reload, and when the certificates in use expire. It
-// must be called after the last call of watchFiles.
+// exportMetrics reports which settings fail to reload, and when the certificates in use expire. A
+// setting is a group of files that the server rereads while it runs, such as a certificate and its
+// key. exportMetrics must be called after the last call of watchFiles, which registers them.
 func (r *reloader) exportMetrics(meter metric.Meter) error {
 	_, err := meter.Int64ObservableGauge("lkactor.reload.failed",
 		metric.WithDescription("1 while the files are unusable and their previous contents stay in use."),

@@ -18,7 +18,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/query"
 )
 
-// A service passes requests to a fleet, or answers them from its state if they are queries.
+// A service is a client transport that passes requests to a fleet, which is a state machine with
+// helpers that act as its jobs. It answers queries from the fleet's state.
 type service struct{ *machinetest.Fleet }
 
 func (s service) RoundTrip(_ context.Context, req *pb.Request) (*pb.Response, error) {
