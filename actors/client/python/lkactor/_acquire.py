@@ -1,4 +1,9 @@
-"""One acquire: sending it, and waiting in the queue until the service has decided it."""
+"""One acquire: sending it, and waiting in the queue until the service has decided it.
+
+An acquire asks for one lock, or for a set of locks that are granted together. A set waits in one
+queue at a time, and may move to another. A queued acquire is repeated as a long poll, which the
+service parks: it delays the response until the request is decided or the poll times out.
+"""
 
 import logging
 import math

@@ -1,4 +1,8 @@
-"""Releasing leases and canceling acquires, on the background thread."""
+"""Releasing leases and canceling acquires, on the background thread.
+
+The application never sends these calls itself, because KeyboardInterrupt could stop it halfway. It
+only marks a request, which is an acquire or its lease, as done.
+"""
 
 import logging
 import math

@@ -286,7 +286,7 @@ class Client:
 
     @scope
     async def _hold(self, wait: Waiter, options: Options, name: str = "") -> AsyncIterator[dict[str, Lease]]:
-        """Hold locks in a new session. While a quota is full, pause and try with another one."""
+        """Hold locks in a new session. While a quota is full, pause and open another session."""
         owner = current_caller(wait) if options.owned else NOBODY
         paused = self._transport.paused_jobs
         quota = QuotaWait(paused.get(), options.timeout)

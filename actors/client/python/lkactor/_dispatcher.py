@@ -1,15 +1,18 @@
 """Batches, retries and failover for all calls of a client.
 
-A dispatcher runs on the background thread, and owns the client's connections. Calls wait in lanes.
-A lane sends its waiting calls as one attempt, and the next attempt when that one has ended. A slow
-service therefore gets larger batches instead of more, and no lane can delay another.
+A dispatcher runs on the background thread, and owns the client's connections. Calls wait in lanes,
+which are queues for one kind of call each. A lane sends its waiting calls as one attempt, a single
+HTTP request, and the next attempt when that one has ended. A slow service therefore gets larger
+batches instead of more, and no lane can delay another.
 
     keepalives   releases   requests   writes   polls
         1           1          1         1      3 + 1     connections, dialed when needed
 
-Polls are parked, so their attempts stay open, and they never take the last idle connection. Once
-there are three, new polls are sent together with those of the smallest. That makes the old polls
-return, because the service parks only one call per session (A2), and so frees their connection.
+A poll repeats a queued Acquire. The service parks it: it delays the response until the request is
+decided or the poll times out. Attempts with polls therefore stay open, and never take the last idle
+connection. Once three are open, new polls are merged: they are sent together with a repetition of
+the polls in the smallest attempt. The service parks only one call per session (A2), so that attempt
+returns and frees its connection.
 
 A frozen member or a dead connection gives no error, so it looks the same as a slow cluster. Waiting
 for a timeout could cost a lease, and giving up early would discard the responses of a slow member.
@@ -41,7 +44,7 @@ MAX_CONNECTIONS = 8  # plus one for each full batch of polls
 MAX_SERVERS_PER_NAME = 9
 MAX_PARKED_BATCHES = 3  # not counting the full ones
 MAX_BATCH_CALLS = 1024
-MAX_BATCH_GETS = 16
+MAX_BATCH_GETS = 16  # like MAX_BATCH_CALLS, a limit of the service
 MAX_BATCH_BYTES = 60 << 10  # so that the server can use the capacity that it reserves for sessions
 MAX_LARGE_BATCH_BYTES = 1000 << 10  # for polls and writes
 CALL_OVERHEAD_BYTES = 20  # the most that a batch adds to a call

@@ -1,4 +1,7 @@
-"""Getting all the leases of a block ready for use, in as many attempts as that takes."""
+"""Getting all the leases of a block ready for use, in as many attempts as that takes.
+
+A block is the application's with statement. A request tracks its acquire, and later one lease.
+"""
 
 import math
 
@@ -19,7 +22,8 @@ class Job:
     """The wait of one block for its locks.
 
     Until the work starts, a deadlock or a lost lease has done no harm, so the job starts over
-    instead of failing. It keeps its session, and with it the age that deadlock detection favors.
+    instead of failing. It keeps its session, because the youngest session in a deadlock is the
+    victim, so a new one would be likely to lose again.
 
     Attributes:
         requests: The requests of the current attempt, by lock. Even if acquire fails, the caller

@@ -71,6 +71,7 @@ class Lease:
         self.lost: threading.Event = _LostEvent(self)
         self._stopped = Flag()
         self._pid = os.getpid()
+        # The lease counts as lost this many seconds before its deadline.
         self._margin = margin
         self._keepalives = keepalives
         self._known_loss = REVOKED if granted.get("revoked") else None

@@ -2,6 +2,9 @@
 
 One task of the background thread does all three. The application only waits for it, so a
 KeyboardInterrupt cannot leave a session open.
+
+The cleanups release leases and cancel acquires. The warnings come from the watchdog, and are about
+with blocks that keep running after they have lost a lease.
 """
 
 import logging

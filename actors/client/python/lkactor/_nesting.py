@@ -2,6 +2,9 @@
 
 Each Client.lock has its own session. If a job waits for a lock that an enclosing block or a parent
 process holds, the service sees two unrelated sessions and no deadlock, so only the client can tell.
+
+A block is a with statement that holds locks, and a parent is an enclosing "lkactor run" or
+"lkactor acquire". A set is a request for several locks.
 """
 
 from . import _request, errors
@@ -57,6 +60,7 @@ class NestingCheck:
             for lease in session.get("leases", []):
                 lock = request.locks.get(lease["lock"])
                 held_shared = lease.get("mode") == "MODE_SHARED"
+                # Two shared leases can coexist, unless the semaphore has only one slot.
                 if lock and not (held_shared and lock.shared and lock.limit != 1):
                     explain = _held_by_block if session_id in blocks else _held_by_parent
                     return explain(lock, held_shared)

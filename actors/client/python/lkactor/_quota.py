@@ -2,6 +2,8 @@
 
 The service has no queue for that. A refused job therefore closes its session, pauses and starts
 over. Jobs are admitted in no particular order.
+
+A job is nested if it runs inside a with block or an "lkactor run" that has a session already.
 """
 
 import logging

@@ -16,8 +16,10 @@ class LockState:
         holder_count: The number of all holders.
         waiters: The sessions in the queue, in queue order, and limited like holders.
         waiter_count: The number of all waiters.
-        min_hold: The former holder whose minimum hold keeps the lock unavailable, if any (N10).
-        size: The number of slots that an admin has stored, or None. 0 pauses the pool (N16).
+        min_hold: The former holder whose minimum hold keeps the lock unavailable after its release,
+            if any (N10).
+        size: The number of slots that an admin has stored for a semaphore, or None. 0 pauses it,
+            so that no slot is granted (N16).
     """
 
     name: str

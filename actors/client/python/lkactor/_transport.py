@@ -1,4 +1,8 @@
-"""Calls to one cluster, from any thread or task."""
+"""Calls to one cluster, from any thread or task.
+
+A Transport is the thread-safe front of a dispatcher, which batches and retries the calls on the
+background thread and owns the connections.
+"""
 
 import logging
 import math
@@ -18,7 +22,8 @@ from ._quota import PausedJobs
 from ._wire import Credentials
 
 DISTANT = 0.1  # seconds; the least latency at which the client checks its TTL
-# A TTL that survives a failover allows for this many seconds, and for this many round trips.
+# A TTL that survives a failover allows for this many seconds, plus this many round trips. That is
+# three times the length of a failover, because a keepalive has a third of the TTL to succeed.
 SAFE_TTL_NEARBY = 9
 SAFE_TTL_ROUND_TRIPS = 12
 

@@ -1,4 +1,8 @@
-"""The JSON encoding of unary calls and of Batch, and the credentials that go with them."""
+"""The JSON encoding of unary calls and of Batch, and the credentials that go with them.
+
+Batch is the call that carries several requests and streams their responses. A poll is a repeated
+Acquire that the service parks: it delays the response while the request is queued.
+"""
 
 import json
 import os
