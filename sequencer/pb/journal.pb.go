@@ -170,7 +170,8 @@ func (x *TermStart) GetSkipped() []*SkippedEntry {
 	return nil
 }
 
-// SkippedEntry identifies a log entry that an operator has excluded.
+// SkippedEntry identifies a log entry that an operator has excluded with --skip-entry, because it
+// cannot be applied.
 type SkippedEntry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Index uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`

@@ -241,7 +241,8 @@ func (x *KeepAliveRequest) GetTtl() *durationpb.Duration {
 type KeepAliveResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// All leases of the session, in lock-name order.
-	Leases        []*Lease      `protobuf:"bytes,1,rep,name=leases,proto3" json:"leases,omitempty"`
+	Leases []*Lease `protobuf:"bytes,1,rep,name=leases,proto3" json:"leases,omitempty"`
+	// The seq and the current status of the session's last acquire.
 	LastSeq       uint64        `protobuf:"varint,2,opt,name=last_seq,json=lastSeq,proto3" json:"last_seq,omitempty"`
 	LastStatus    AcquireStatus `protobuf:"varint,3,opt,name=last_status,json=lastStatus,proto3,enum=lkactor.v1.AcquireStatus" json:"last_status,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2185,15 +2186,15 @@ func (x *GetWaitChainRequest) GetSessionId() string {
 type GetWaitChainResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The requested session, followed breadth first by the listed holders that are waiting
-	// themselves and are not circular, so the links form no cycle. Empty if the session is not
-	// waiting. At most 100 links.
+	// themselves. Holders that wait for their own semaphore's queue (Holder.circular) are not
+	// followed, so the links form no cycle. Empty if the session is not waiting. At most 100 links.
 	Links []*GetWaitChainResponse_Link `protobuf:"bytes,1,rep,name=links,proto3" json:"links,omitempty"`
 	// Set if holders or links were left out.
 	Truncated bool   `protobuf:"varint,2,opt,name=truncated,proto3" json:"truncated,omitempty"`
 	Revision  uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The IDs of the listed holders that are waiting, but whose links were left out. Call
 	// GetWaitChain for them to continue. Any other listed holder without a link is a root blocker,
-	// unless it is circular.
+	// one that is not itself waiting, unless it is circular.
 	ContinuesAt   []string `protobuf:"bytes,4,rep,name=continues_at,json=continuesAt,proto3" json:"continues_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -162,7 +162,8 @@ type Command_DropLocks_ struct {
 }
 
 type Command_TokenFloor struct {
-	// Raises the token floor, and each lock's counter and highest accepted token with it (E4).
+	// Raises the token floor, the number above which all new fencing tokens are issued. Each lock's
+	// counter and highest accepted token rise with it (E4).
 	TokenFloor int64 `protobuf:"varint,7,opt,name=token_floor,json=tokenFloor,proto3,oneof"`
 }
 
@@ -362,15 +363,16 @@ type EngineState struct {
 	// The wall-clock time at engine time 0, according to the last tick that carried one.
 	Epoch *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// The number of commands applied.
-	Applied      uint64 `protobuf:"varint,4,opt,name=applied,proto3" json:"applied,omitempty"`
-	Revision     uint64 `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"`
+	Applied  uint64 `protobuf:"varint,4,opt,name=applied,proto3" json:"applied,omitempty"`
+	Revision uint64 `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"`
+	// The age of the newest session. Sessions are numbered as they open.
 	LastAge      int64  `protobuf:"varint,6,opt,name=last_age,json=lastAge,proto3" json:"last_age,omitempty"`
 	TokenFloor   int64  `protobuf:"varint,7,opt,name=token_floor,json=tokenFloor,proto3" json:"token_floor,omitempty"`
 	SessionCount uint64 `protobuf:"varint,8,opt,name=session_count,json=sessionCount,proto3" json:"session_count,omitempty"`
 	LockCount    uint64 `protobuf:"varint,9,opt,name=lock_count,json=lockCount,proto3" json:"lock_count,omitempty"`
 	// The highest floor that a Command or a restore has set. Drops can raise token_floor above it.
 	ConfiguredTokenFloor int64 `protobuf:"varint,10,opt,name=configured_token_floor,json=configuredTokenFloor,proto3" json:"configured_token_floor,omitempty"`
-	// The last arrival number (N15).
+	// The last arrival number. Requests are numbered as they arrive, which orders the queues (N15).
 	LastNumber    uint64 `protobuf:"varint,11,opt,name=last_number,json=lastNumber,proto3" json:"last_number,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -498,7 +500,9 @@ type SessionState struct {
 	LastClaims []*SessionState_Claim `protobuf:"bytes,10,rep,name=last_claims,json=lastClaims,proto3" json:"last_claims,omitempty"`
 	// The tokens of the first claims, as far as they have been granted.
 	LastTokens []int64 `protobuf:"varint,11,rep,packed,name=last_tokens,json=lastTokens,proto3" json:"last_tokens,omitempty"`
-	// The arrival of the last acquire, and its progress as a set (N15).
+	// The arrival number of the last acquire, and when its wait began. An acquire of several locks
+	// also has whether it keeps those that it has taken while it waits for the rest, and how often it
+	// has moved from one queue to another (N15).
 	LastNumber    uint64 `protobuf:"varint,12,opt,name=last_number,json=lastNumber,proto3" json:"last_number,omitempty"`
 	LastSince     int64  `protobuf:"varint,13,opt,name=last_since,json=lastSince,proto3" json:"last_since,omitempty"`
 	LastKeeps     bool   `protobuf:"varint,14,opt,name=last_keeps,json=lastKeeps,proto3" json:"last_keeps,omitempty"`
@@ -741,8 +745,8 @@ type LockState struct {
 	MinHold *LockState_MinHold `protobuf:"bytes,6,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
 	// When the lock was last used. Idle locks are dropped in this order (E4).
 	LastUsed int64 `protobuf:"varint,7,opt,name=last_used,json=lastUsed,proto3" json:"last_used,omitempty"`
-	// The user against whose quota the values count: the last one who wrote, or else the one who
-	// caused the first record (N14).
+	// The user against whose quota the values count: the last one who wrote, or else the first one
+	// whose option latest or once made the lock store something (N14).
 	StoredBy string `protobuf:"bytes,8,opt,name=stored_by,json=storedBy,proto3" json:"stored_by,omitempty"`
 	// As in Lock.
 	Limit         uint32          `protobuf:"varint,9,opt,name=limit,proto3" json:"limit,omitempty"`
@@ -906,7 +910,8 @@ func (x *Command_Tick) GetNewLeader() bool {
 	return false
 }
 
-// DropLocks deletes the records of the named locks if they are idle (E4).
+// DropLocks makes the state forget the named locks if they are idle. It raises the token floor to
+// their counters, so that their tokens never repeat (E4).
 type Command_DropLocks struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Locks         []string               `protobuf:"bytes,1,rep,name=locks,proto3" json:"locks,omitempty"`
@@ -1015,7 +1020,8 @@ type LockState_Entry struct {
 	Deadline int64  `protobuf:"varint,5,opt,name=deadline,proto3" json:"deadline,omitempty"`
 	Revoked  bool   `protobuf:"varint,6,opt,name=revoked,proto3" json:"revoked,omitempty"`
 	Slot     uint32 `protobuf:"varint,7,opt,name=slot,proto3" json:"slot,omitempty"`
-	// These are set for a queued request only (N15).
+	// These are set for a queued request only: its arrival number, and how many locks it names if
+	// it names several (N15).
 	Number        uint64 `protobuf:"varint,9,opt,name=number,proto3" json:"number,omitempty"`
 	SetSize       uint32 `protobuf:"varint,10,opt,name=set_size,json=setSize,proto3" json:"set_size,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1175,6 +1181,7 @@ func (x *LockState_MinHold) GetDeadline() int64 {
 	return 0
 }
 
+// Size is the number of slots that an admin has stored for a semaphore (N16).
 type LockState_Size struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Slots uint32                 `protobuf:"varint,1,opt,name=slots,proto3" json:"slots,omitempty"`

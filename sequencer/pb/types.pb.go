@@ -1135,7 +1135,8 @@ type Lock struct {
 	Waiters     []*Waiter `protobuf:"bytes,4,rep,name=waiters,proto3" json:"waiters,omitempty"`
 	WaiterCount uint32    `protobuf:"varint,5,opt,name=waiter_count,json=waiterCount,proto3" json:"waiter_count,omitempty"`
 	MinHold     *MinHold  `protobuf:"bytes,6,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
-	// The last token issued, or the token floor if the lock has no record (E4).
+	// The last token issued. For a lock that was never used, or was forgotten while idle, it is the
+	// token floor, the number above which its tokens will start (E4).
 	LastToken int64 `protobuf:"varint,7,opt,name=last_token,json=lastToken,proto3" json:"last_token,omitempty"`
 	// The limit that the lock's jobs ask for: that of the last request that was granted a slot or,
 	// before any was, of the first that was queued for one (N11). It outlasts that request, and is 0
@@ -1438,7 +1439,7 @@ type WaitEdge struct {
 	// The token of the blocker's lease.
 	Token int64 `protobuf:"varint,4,opt,name=token,proto3" json:"token,omitempty"`
 	// Set if the lock is a semaphore, for which the waiter does not need every holder to leave. It is
-	// the number of holders that were stuck, including the blocker (N11).
+	// the number of holders, including the blocker, that were in the deadlock or blocked by it (N11).
 	StuckHolders  uint32 `protobuf:"varint,5,opt,name=stuck_holders,json=stuckHolders,proto3" json:"stuck_holders,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

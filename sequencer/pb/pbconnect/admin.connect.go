@@ -67,15 +67,16 @@ type AdminServiceClient interface {
 	Revoke(context.Context, *pb.RevokeRequest) (*pb.RevokeResponse, error)
 	// RevokeSession cancels a session's queued request and revokes all its leases (N9).
 	RevokeSession(context.Context, *pb.RevokeSessionRequest) (*pb.RevokeSessionResponse, error)
-	// Resize stores or removes the size of a pool, which replaces the limit that its jobs ask for. Do
-	// not retry it after an unknown outcome: a late copy could undo a later change (N16).
+	// Resize stores or removes the size of a pool, which is a lock that jobs use as a semaphore. The
+	// size replaces the limit on holders that those jobs ask for. Do not retry it after an unknown
+	// outcome: a late copy could undo a later change (N16).
 	Resize(context.Context, *pb.ResizeRequest) (*pb.ResizeResponse, error)
 	// Backup streams the leader's state in the format that "lkactor restore" reads. The backup is
 	// complete only if the stream ends without an error.
 	Backup(context.Context, *pb.BackupRequest) (*connect.ServerStreamForClient[pb.BackupResponse], error)
-	// ReadHistory streams the recorded events that match and that the user may see, oldest first
-	// (E3). Any role may call it, and it needs no leader. The result is complete only if the stream
-	// ends without an error.
+	// ReadHistory streams the history, the events that the members have recorded on disk, oldest
+	// first (E3). It returns those that match and that the user may see. Any role may call it, and it
+	// needs no leader. The result is complete only if the stream ends without an error.
 	ReadHistory(context.Context, *pb.ReadHistoryRequest) (*connect.ServerStreamForClient[pb.ReadHistoryResponse], error)
 	// GetClusterStatus returns the called member's view of the cluster. It needs no leader.
 	GetClusterStatus(context.Context, *pb.GetClusterStatusRequest) (*pb.GetClusterStatusResponse, error)
@@ -265,15 +266,16 @@ type AdminServiceHandler interface {
 	Revoke(context.Context, *pb.RevokeRequest) (*pb.RevokeResponse, error)
 	// RevokeSession cancels a session's queued request and revokes all its leases (N9).
 	RevokeSession(context.Context, *pb.RevokeSessionRequest) (*pb.RevokeSessionResponse, error)
-	// Resize stores or removes the size of a pool, which replaces the limit that its jobs ask for. Do
-	// not retry it after an unknown outcome: a late copy could undo a later change (N16).
+	// Resize stores or removes the size of a pool, which is a lock that jobs use as a semaphore. The
+	// size replaces the limit on holders that those jobs ask for. Do not retry it after an unknown
+	// outcome: a late copy could undo a later change (N16).
 	Resize(context.Context, *pb.ResizeRequest) (*pb.ResizeResponse, error)
 	// Backup streams the leader's state in the format that "lkactor restore" reads. The backup is
 	// complete only if the stream ends without an error.
 	Backup(context.Context, *pb.BackupRequest, *connect.ServerStream[pb.BackupResponse]) error
-	// ReadHistory streams the recorded events that match and that the user may see, oldest first
-	// (E3). Any role may call it, and it needs no leader. The result is complete only if the stream
-	// ends without an error.
+	// ReadHistory streams the history, the events that the members have recorded on disk, oldest
+	// first (E3). It returns those that match and that the user may see. Any role may call it, and it
+	// needs no leader. The result is complete only if the stream ends without an error.
 	ReadHistory(context.Context, *pb.ReadHistoryRequest, *connect.ServerStream[pb.ReadHistoryResponse]) error
 	// GetClusterStatus returns the called member's view of the cluster. It needs no leader.
 	GetClusterStatus(context.Context, *pb.GetClusterStatusRequest) (*pb.GetClusterStatusResponse, error)

@@ -101,7 +101,8 @@ type LockServiceClient interface {
 	Renew(context.Context, *pb.RenewRequest) (*pb.RenewResponse, error)
 	// Release ends a lease (N7).
 	Release(context.Context, *pb.ReleaseRequest) (*pb.ReleaseResponse, error)
-	// MarkDone records that the work for a value has succeeded. Send it before the release (N14).
+	// MarkDone records that the work for a value of AcquireRequest.once has succeeded, so that later
+	// requests with that value are skipped. Send it before the release (N14).
 	MarkDone(context.Context, *pb.MarkDoneRequest) (*pb.MarkDoneResponse, error)
 	// Write stores a value unless the store has accepted a higher token for the lock (N12).
 	Write(context.Context, *pb.WriteRequest) (*pb.WriteResponse, error)
@@ -515,7 +516,8 @@ type LockServiceHandler interface {
 	Renew(context.Context, *pb.RenewRequest) (*pb.RenewResponse, error)
 	// Release ends a lease (N7).
 	Release(context.Context, *pb.ReleaseRequest) (*pb.ReleaseResponse, error)
-	// MarkDone records that the work for a value has succeeded. Send it before the release (N14).
+	// MarkDone records that the work for a value of AcquireRequest.once has succeeded, so that later
+	// requests with that value are skipped. Send it before the release (N14).
 	MarkDone(context.Context, *pb.MarkDoneRequest) (*pb.MarkDoneResponse, error)
 	// Write stores a value unless the store has accepted a higher token for the lock (N12).
 	Write(context.Context, *pb.WriteRequest) (*pb.WriteResponse, error)
