@@ -16,6 +16,10 @@ import (
 	"github.com/leasekeeper/lkactor/actors/job"
 )
 
+// This file has what runs on each node. Jobs run in grains, Proto.Actor's virtual actors, which the
+// cluster places on any node. The monitor, which prints their progress, runs on only one node at a
+// time, because it needs a lock.
+
 // newJobs maps job names to lists of tables. The lists are in random order, so the jobs deadlock.
 func newJobs(count int) map[string]string {
 	jobs := map[string]string{}

@@ -13,6 +13,11 @@ import (
 	"github.com/leasekeeper/lkactor/actors/client"
 )
 
+// After a crash, the journal still has the dead process's sessions, and their locks would stay held
+// for a TTL. Each process therefore labels its sessions with a run ID, by which the next one finds
+// them and ends them by force. That is safe because durable.Open fails while the old process lives,
+// provided that its jobs left no work running elsewhere.
+
 // maxRevoking limits the revocations in flight. Concurrent ones share a write to the journal.
 const maxRevoking = 64
 

@@ -15,7 +15,9 @@ import (
 	"github.com/leasekeeper/lkactor/actors/testutil/sqltest"
 )
 
-// demo runs both workers and prints their progress.
+// demo shows a late write with two worker processes. It freezes A while A holds the lock, lets B
+// take over and write, and then resumes A, whose write the database rejects unless -unfenced is
+// set. It prints the workers' progress and the resulting table.
 func demo(ctx context.Context, s settings) (err error) {
 	if s.dsn == "" {
 		server, err := sqltest.Postgres()

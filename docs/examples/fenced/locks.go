@@ -12,7 +12,8 @@ import (
 	"github.com/leasekeeper/lkactor/actors/server"
 )
 
-// startLocks starts an in-memory lock server on a loopback port.
+// startLocks starts an in-memory lock server on a loopback port. Its tokens start at the current
+// time, so a database that has seen an earlier run of the demo does not reject them.
 func startLocks(ctx context.Context) (address string, stop func() error, err error) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -18,8 +18,8 @@ const (
 	restartWindow = time.Hour
 )
 
-// maxRunning limits the jobs that run at once. Jobs that discover their locks deadlock more often
-// the more of them compete.
+// maxRunning limits the jobs that run at once. Jobs that acquire locks during their work deadlock
+// more often the more of them compete.
 const maxRunning = 8
 
 // A scheduler runs each task as a child actor, and stops when all have ended.

@@ -12,6 +12,9 @@ import (
 	"github.com/leasekeeper/lkactor/actors/job"
 )
 
+// This file has the example's tasks. Each kind shows one thing that can happen to a job: an
+// ordinary run, a deadlock, a late write after a lost lease, or a panic.
+
 const (
 	// tables is the number of tables that the exports compete for.
 	tables = 4
