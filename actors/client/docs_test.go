@@ -93,7 +93,9 @@ func TestProtocolDocumentsEveryEvent(t *testing.T) {
 	for prefix, names := range enums {
 		for name, value := range names {
 			document := protocol
-			if prefix == "EVENT_TYPE_" && pb.EventType(value) > pb.EventType_EVENT_TYPE_SESSION_ENDED {
+			eventType := pb.EventType(value)
+			isHistoryOnly := eventType > pb.EventType_EVENT_TYPE_SESSION_ENDED && eventType <= pb.EventType_EVENT_TYPE_GAP
+			if prefix == "EVENT_TYPE_" && isHistoryOnly {
 				document = history // Watch has none of these
 			}
 			if value != 0 && !strings.Contains(document, "`"+strings.TrimPrefix(name, prefix)+"`") {

@@ -29,7 +29,7 @@ const (
 	// open, so only a ping replaces it unless a call wins on another route. It exceeds the longest
 	// keepalive interval, so a client with a session sends no pings.
 	pingAfter = 10 * time.Second
-	// idleTimeout closes the connections that a call has tried in vain, because another route
+	// idleTimeout closes the connections that a call has tried without success, because another route
 	// answered first.
 	idleTimeout      = 30 * time.Second
 	maxIdleConns     = 64
