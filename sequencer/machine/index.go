@@ -10,13 +10,16 @@ import (
 
 // This file indexes locks and sessions for listing, and chooses the idle locks to forget. The
 // machine keeps a record of each lock for its token counter. Without dropping the least recently
-// used ones, its memory would grow with every name ever used.
+// used ones, its memory would grow with every name ever used. Dropping a record cannot make a token
+// repeat: it raises the token floor, at which every new record starts, to the lock's last token.
 
 const (
-	// keptIdleLocks is the number of recently used idle records that are never dropped (E4).
+	// keptIdleLocks is how many of the droppable records, the most recently used, are kept. The
+	// tokens of those locks continue in sequence instead of jumping to the floor (E4).
 	keptIdleLocks = 10_000
-	// One command drops between minDrop and maxDrop records. maxDrop is large enough to keep up
-	// even if every call in a log entry leaves a lock idle.
+	// One command drops between minDrop and maxDrop records. minDrop avoids logging a command for
+	// each lock that becomes idle. maxDrop is large enough to keep up even if every call in a log
+	// entry leaves a lock idle.
 	minDrop = 256
 	maxDrop = 4096
 

@@ -3,6 +3,9 @@
 An acquire asks for one lock, or for a set of locks that are granted together. A set waits in one
 queue at a time, and may move to another. A queued acquire is repeated as a long poll, which the
 service parks: it delays the response until the request is decided or the poll times out.
+
+Before it waits, an acquire checks for nesting: a lock that the caller itself holds, in an enclosing
+with statement or a parent process. That is another session, so the service would see no deadlock.
 """
 
 import logging
@@ -102,6 +105,8 @@ class Acquirer:
                 respond_by = max(respond_by, now() + state.connect_timeout)
             if state.accept(request, result, self._keepalives.record, by_lock):
                 return
+            # The grant took so long that its leases may have expired. Ask again, but give up if the
+            # service is consistently too slow for the TTL.
             expiries.count(now() - result.sent)
 
     def response_deadline(self) -> float:
@@ -188,7 +193,11 @@ class Acquirer:
             raise errors.AlreadyHeldError(with_size(nesting, queued))
 
     async def _check_other_nesting(self, request: Request, deadline: float) -> None:
-        """Raise AlreadyHeldError if the caller would wait for itself at a later point."""
+        """Raise AlreadyHeldError if the caller would wait for itself at a later point.
+
+        That happens if it holds another lock of the set in a conflicting mode, or if it blocks the
+        event loop of a task that is ahead of it in a queue.
+        """
         check = self._nesting(request)
         nesting = await check.find_conflict_in_set(deadline) or await check.find_blocked_task(deadline)
         if nesting:

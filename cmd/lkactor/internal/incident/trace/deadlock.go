@@ -7,17 +7,22 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// deadlock describes the choice of a victim, with one sentence for each wait on its cycle.
+// deadlock fills in e for the choice of a victim: e.Text names the victim, and e.Cycle has one
+// sentence for each wait on its cycle. The event comes from a server's history if t.zone is set,
+// and otherwise from a plain log of operations.
 func (t *tracer) deadlock(e *Event, d *lease.Deadlock) {
 	e.Kind = Deadlock
 	e.Lock = d.Lock
 	e.closedBy.lock = d.Lock
 	e.Text = fmt.Sprintf("the victim is %s (age %d)", escape.Quoted(e.Client), d.Victim.Age)
-	if c := d.Requester; c != nil { // a resize has no requester; attributeToResize names it
+	// Resizing a pool can close a cycle too. There is then no requester, and attributeToResize adds
+	// the cause to the text.
+	if c := d.Requester; c != nil {
 		e.closedBy.client = c.Name
 		e.others = []*lease.ClientInfo{c}
 		e.Text = fmt.Sprintf("deadlock: the acquire by %s closed a cycle; %s", escape.Quoted(c.Name), e.Text)
 	}
+	// If a request has many victims, only the first ones come with their cycle.
 	if d.Unexplained {
 		return
 	}
@@ -25,8 +30,8 @@ func (t *tracer) deadlock(e *Event, d *lease.Deadlock) {
 	e.others = append(e.others, d.Members...)
 	for _, w := range d.Through {
 		blocker := "held by " + escape.Quoted(w.Blocker.Name)
-		// In a plain log of operations, which has no time zone, a blocker without a token is queued
-		// ahead. In a server's history, a missing token means that the reader may not see the lock.
+		// In a plain log, a blocker without a token is queued ahead. In a history, a missing token
+		// means that the user is not allowed to see the lock.
 		if w.Token == 0 && t.zone == nil {
 			blocker = "queued behind " + escape.Quoted(w.Blocker.Name)
 		}
@@ -42,9 +47,9 @@ func (t *tracer) deadlock(e *Event, d *lease.Deadlock) {
 	}
 }
 
-// isCutOff reports whether a cycle from a history, which records only the first waits of a long
-// one, visibly ends before it returns to the victim. An age identifies a session. If the last wait
-// is hidden from the reader, isCutOff cannot tell.
+// isCutOff reports whether d lacks the end of its cycle. A history records only the first waits of
+// a long cycle, and a complete one ends at the victim. Sessions are compared by age, which is
+// unique. If the user may not see the last wait, isCutOff cannot tell and returns false.
 func isCutOff(d *lease.Deadlock) bool {
 	last := d.Through[len(d.Through)-1]
 	redacted := last.Token == 0
