@@ -119,6 +119,7 @@ func (a *sequencerActor) endTerm(number uint64) {
 
 // follow ends the term, if any, because the leader has changed.
 func (a *sequencerActor) follow() {
+	// A queued call was never logged, but a parked acquire was, and may yet be granted.
 	parkedErr := pb.Errorf(pb.Reason_REASON_OUTCOME_UNKNOWN, "the leader changed; repeat the call")
 	a.stepDown(errNoLeader(), parkedErr)
 }

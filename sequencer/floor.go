@@ -31,6 +31,8 @@ func (c *Config) checkTokenFloor() error {
 // chooseTokenFloor returns the floor that a new leader must establish before it logs a request
 // (E4). It logs what that means for the next tokens.
 func (c *Config) chooseTokenFloor(stats machine.Stats) (lease.Token, error) {
+	// Until a session has been opened, no token has been issued. The setting auto applies only
+	// then, or every new leader would make the tokens jump to its own clock.
 	isNew := stats.SessionsOpened == 0
 	floor := c.TokenFloor
 	if floor == machine.AutoTokenFloor {

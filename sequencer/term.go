@@ -19,7 +19,8 @@ import (
 // has only a time.
 
 const (
-	// wallTimeInterval is how often the leader logs its wall clock (E2).
+	// wallTimeInterval is how often the leader logs its wall clock. That serves only to display the
+	// engine's instants as times of day, and repeating it corrects for drift (E2).
 	wallTimeInterval = lease.Duration(time.Hour)
 	// appendBackoff delays the leader's own commands after a failed proposal.
 	appendBackoff = lease.Duration(10 * time.Millisecond)
@@ -36,7 +37,8 @@ type term struct {
 	backoffUntil lease.Instant
 }
 
-// now reads the engine's clock, which follows the monotonic clock (E5).
+// now reads the engine's clock. It follows the monotonic clock, so that setting the system's time
+// cannot shorten or extend a lease (E5).
 func (t *term) now() lease.Instant { return t.base.Add(lease.Duration(time.Since(t.Since))) }
 
 // A proposal is a group of commands and the calls that wait for it.
@@ -124,7 +126,9 @@ func (t *term) nextProposal(m *machine.Machine, callsDue lease.Instant) lease.In
 	return max(at, t.backoffUntil)
 }
 
-// nextTick returns the instant by which a command must be logged, or [lease.Never] (E2).
+// nextTick returns the instant by which a command must be logged, or [lease.Never]. An expiry takes
+// effect only through a command. A distant deadline needs ticks on the way too, because a restart
+// resumes the clock from the last command, and the time since then would extend every lease (E2).
 func nextTick(m *machine.Machine) lease.Instant {
 	deadline := m.NextDeadline()
 	if deadline == lease.Never {

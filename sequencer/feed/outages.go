@@ -72,7 +72,7 @@ func (t *outageTracker) Before(cmd *pb.Command, m *machine.Machine) *Outage {
 		t.outages = appendLatest(t.outages, *outage, maxOutages)
 	}
 
-	// An acquire also extends its session (N5).
+	// An acquire extends its session as a keepalive does, so either ends a silence (N5).
 	req := cmd.GetRequest()
 	id := cmp.Or(req.GetKeepAlive().GetSessionId(), req.GetAcquire().GetSessionId())
 	if id == "" {
@@ -80,7 +80,8 @@ func (t *outageTracker) Before(cmd *pb.Command, m *machine.Machine) *Outage {
 	}
 	session, _ := m.Session(id)
 	silence := span{session.Deadline.Add(-session.TTL), lease.Instant(cmd.Time)}
-	// Clients send a keepalive every third of the TTL.
+	// Clients send a keepalive every third of the TTL, so a gap of over half is abnormal. Remember
+	// it, because Explain needs it if the client gives up a lease as a result.
 	if session.Leases > 0 && t.length(silence) > time.Duration(session.TTL)/2 {
 		if t.silences == nil {
 			t.silences = make(map[string][]span)
@@ -96,6 +97,8 @@ func findOutage(cmd *pb.Command, m *machine.Machine) *Outage {
 	tick := cmd.GetTick()
 	if tick.GetNewLeader() && tick.WallTime.IsValid() && m.Epoch() != nil {
 		outage := &Outage{End: at, NewLeader: true}
+		// The engine's clock stood still for as long as it now lags behind the new leader's wall
+		// clock.
 		outage.frozen = max(0, tick.WallTime.AsTime().Sub(m.Epoch().Add(time.Duration(at))))
 		if m.NextDeadline() != lease.Never {
 			outage.Length = time.Duration(idle) + outage.frozen

@@ -61,7 +61,8 @@ func (m *Machine) addToGraph(l *lockRecord) {
 	m.sendToGraph(l, m.graphEvents)
 }
 
-// deadlockRule returns the rule that is in force.
+// deadlockRule returns what counts as a deadlock. In a replayed log, every cycle does. A live
+// engine has semaphores, and a cycle through one is harmless if another holder can free a slot.
 func (m *Machine) deadlockRule() deadlock.Rule {
 	if m.live == nil {
 		return deadlock.AnyCycle
@@ -78,7 +79,9 @@ type trigger struct {
 // breakCycles aborts clients until the request that c has just made, if it is queued, is in no
 // deadlock. It returns their names in abort order (D2 to D6, N8, N11).
 func (m *Machine) breakCycles(c *clientRecord) (aborted []string) {
-	m.releaseAbandoned() // it may have replaced requests that hold some of their locks
+	// The request may have replaced older versions that had taken some of their locks. Release
+	// those leases first, so that the search does not count them as held.
+	m.releaseAbandoned()
 	if c.Waiting == "" {
 		return nil
 	}
@@ -109,7 +112,9 @@ func (m *Machine) abortVictims(t trigger) (aborted []string) {
 		raisedNeeds := m.graph.RaisedNeeds
 		joined := m.abort(victim)
 		if t.requester != nil && t.requester.Waiting == "" {
-			break // it was aborted or has been granted the lock, so no deadlock remains (D6)
+			// Every new deadlock depends on the requester's wait, so none remains once it has been
+			// aborted or granted the lock (D6).
+			break
 		}
 		raisedNeed := m.graph.RaisedNeeds > raisedNeeds && m.deadlockRule() == deadlock.Stuck
 		if joined || raisedNeed {

@@ -49,7 +49,8 @@ func CheckTokenFloor(floor lease.Token) *pb.Error {
 }
 
 // raiseFloor applies a configured floor. Dropping an idle lock's record raises only the floor, but
-// this also raises the counters of the existing locks.
+// this also raises the counters of the existing locks, because an external store may have seen
+// higher tokens for them than this state has issued.
 func (m *Machine) raiseFloor(floor lease.Token) {
 	m.floor = max(m.floor, floor)
 	m.live.configuredFloor = max(m.live.configuredFloor, floor)

@@ -170,6 +170,8 @@ func (m *Machine) delete(req *pb.DeleteRequest) *pb.Response {
 	if err != nil {
 		return err.Response()
 	}
+	// Unlike a write, a delete is not checked against a quota, so it must not move the remaining
+	// values to the sender's.
 	m.live.chargeStore(l, l.storedBy)
 	return &pb.Response{Result: &pb.Response_Delete{Delete: &pb.DeleteResponse{}}}
 }
@@ -189,6 +191,7 @@ func (m *Machine) markDone(req *pb.MarkDoneRequest) *pb.Response {
 // accepts it (N12).
 func (m *Machine) changeStore(lock, key string, token lease.Token, command any) (*lockRecord, *pb.Error) {
 	l := m.peekLock(lock)
+	// Accepting a token that was never issued would make the store reject the real holders.
 	if token > l.LastToken {
 		return nil, request.Invalid("token", "%d was never issued for lock %q, whose last token is %d",
 			token, lock, l.LastToken)
@@ -223,7 +226,8 @@ func (m *Machine) rejectWrite(l *lockRecord, key string, token lease.Token, comm
 		"stale token %d: the store has accepted token %d for lock %q", token, l.Accepted, l.name)
 }
 
-// dropLocks deletes the records of the named locks if they are idle and have no value or size (E4).
+// dropLocks deletes the records of the named locks if they are idle and have no stored value or
+// pool size, which the token floor could not stand in for (E4).
 func (m *Machine) dropLocks(names []string) {
 	for _, name := range names {
 		l := m.locks.get(name)

@@ -157,7 +157,8 @@ func (m *Machine) releaseLock(lock string, cmd lockactor.Release) lockactor.Resu
 	return m.changeEntry(lock, &m.outbox.release)
 }
 
-// revokeLease freezes a lease at its current expiry, so that keepalives no longer extend it (N9).
+// revokeLease freezes a lease at its current expiry, so that keepalives no longer extend it. Ending
+// it sooner would let the next job start while the holder still trusts its lease (N9).
 func (m *Machine) revokeLease(c *clientRecord, lock string, cause lease.Cause) {
 	m.changeEntry(lock, &lockactor.Revoke{Now: m.now, Client: c.info, Deadline: c.Session.Deadline, Cause: cause})
 }
@@ -262,6 +263,9 @@ func (m *Machine) sendToClient(c *clientRecord, command any) (clientactor.Verdic
 func (m *Machine) notifyClient(e *lease.Event) {
 	m.outbox.notify.Event = *e
 	c := m.clients.at(e.Client.Index)
+	// Abandoned means that an acquire of several locks holds some, but will never get the rest.
+	// Releasing them here would overwrite the events that are being passed on, so releaseAbandoned
+	// does it later.
 	if m.commandClient(c, &m.outbox.notify) != clientactor.Abandoned {
 		return
 	}

@@ -73,7 +73,8 @@ func (m *Machine) doAcquire(op *plain.Operation) plain.Result {
 		return plain.Result{Outcome: plain.Granted, Token: result.Lease.Token, ExpiresAt: result.Lease.Deadline}
 	}
 
-	// The result describes the request after all aborts (D7).
+	// Aborting a victim may grant this request or withdraw it, so the result describes the request
+	// after all aborts (D7).
 	victims := m.breakCycles(c)
 	if c.Waiting != "" {
 		// The request is still the last in its queue.
@@ -114,7 +115,8 @@ func (m *Machine) doRelease(op *plain.Operation) plain.Result {
 	return plain.Result{Outcome: plain.Released}
 }
 
-// doWrite stores a value unless its token is stale. The token need not belong to a lease (F1).
+// doWrite stores a value unless the store has accepted a higher token (F1). Like an external store,
+// it knows nothing of leases, so the token need not belong to one.
 func (m *Machine) doWrite(op *plain.Operation) plain.Result {
 	l := m.ensureLock(op.Lock)
 	result := m.commandLock(l, &lockactor.Write{Key: op.Key, Value: op.Value, Token: op.Token})

@@ -54,7 +54,8 @@ func (m *Machine) removeSession(c *clientRecord, cause lease.Cause) {
 	m.clients.remove(c.info.ID, c.info.Index)
 }
 
-// ownSession returns a session that the sender of the current command may use (N1).
+// ownSession returns the session with the given ID if the sender of the current command has opened
+// it. Queries show session IDs to other users, so knowing one gives no right to use it (N1).
 func (m *Machine) ownSession(id string) (*clientRecord, *pb.Error) {
 	c := m.clients.get(id)
 	if c == nil {
@@ -119,7 +120,9 @@ func (m *Machine) acquire(req *pb.AcquireRequest) *pb.Response {
 		if len(cmd.Claims) == 0 {
 			return request.Invalid("lock", "or locks must be set; only a retry may omit both").Response()
 		}
-		// A new seq withdraws the previous request even if the new one gets nothing (N5).
+		// A session remembers only its last acquire, so a new seq withdraws the previous request
+		// even if the new one gets nothing (N5). That can bring a set, a request for several locks,
+		// to the front of the queue. It is older, so it has its turn before the new request.
 		m.withdraw(c, lease.CauseCanceled)
 		m.giveTurns()
 		cmd.Number = m.nextNumber()
@@ -188,12 +191,15 @@ func (m *Machine) cancelAcquire(req *pb.CancelAcquireRequest) *pb.Response {
 	if err != nil {
 		return err.Response()
 	}
+	// A higher seq takes the place of the last acquire, so it withdraws that request too. A lower
+	// one is a late copy, and must not cancel a newer request (N6).
 	if req.Seq >= c.Session.Last.Seq {
 		m.withdraw(c, lease.CauseCanceled)
 	}
 	if m.commandClient(c, &clientactor.Cancel{Seq: req.Seq}) == clientactor.Stale {
 		return staleRequest(c, req.Seq).Response()
 	}
+	// The grant may have crossed the cancel, and the client would then never release it.
 	m.releaseGranted(c)
 	resp := &pb.CancelAcquireResponse{Status: pb.AcquireStatus(c.Session.Last.Status)}
 	return &pb.Response{Result: &pb.Response_CancelAcquire{CancelAcquire: resp}}
@@ -247,10 +253,14 @@ func (m *Machine) revoke(req *pb.RevokeRequest) *pb.Response {
 		return &pb.Response{Result: &pb.Response_Revoke{Revoke: resp}}
 	}
 
+	// The lease stays held until it is released or expires, so that its job can stop before the
+	// next one starts (N9).
 	if held := m.findHolder(l, token); held != nil {
 		c := m.clients.at(held.Client.Index)
 		m.revokeLease(c, l.name, lease.CauseRevoked)
-		m.releaseAbandoned() // if its acquire still awaits other locks, the lease ends at once (N15)
+		// If its acquire still awaits other locks, the job has not started to use the lease, which
+		// can therefore end at once (N15).
+		m.releaseAbandoned()
 		if revoked := m.leaseOf(c, l.name); revoked != nil {
 			resp.Lease = m.viewAt(m.now).Lease(revoked)
 		}

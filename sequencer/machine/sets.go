@@ -91,6 +91,7 @@ func (m *Machine) giveTurns() {
 // advanceSet grants, queues or turns away the set of c, which is new or has its turn.
 func (m *Machine) advanceSet(c *clientRecord) {
 	set := &c.Session.Last
+	// A set that already holds some of its locks has begun to keep them, and no longer moves.
 	if len(set.Tokens) > 0 {
 		m.takeInOrder(c)
 		return
@@ -102,6 +103,8 @@ func (m *Machine) advanceSet(c *clientRecord) {
 
 	noWait := slices.ContainsFunc(set.Claims, func(claim lease.Claim) bool { return claim.NoWait })
 	mayMove := !set.Keeps && set.Moves < maxMoves
+	// A set that keeps its locks takes them whether or not the others are free. With NoWait it must
+	// get all or none, so it has to look first.
 	var busy *lease.Claim
 	if noWait || mayMove {
 		busy = m.findBusy(set, c.Waiting)
@@ -158,6 +161,8 @@ func (m *Machine) takeInOrder(c *clientRecord) {
 		default:
 			m.moveTo(c, claim)
 		}
+		// Stop if this claim was not granted. The set has been turned away, or continues at its
+		// next turn.
 		if granted := len(missing) - len(c.Session.Last.Missing()); granted == i {
 			return
 		}

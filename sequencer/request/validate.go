@@ -64,7 +64,8 @@ func validateAcquire(r *pb.AcquireRequest) *pb.Error {
 		checkNonNegative("poll_timeout", r.GetPollTimeout()))
 }
 
-// checkClaims accepts a request without any lock or option, because a retry may omit them (N15).
+// checkClaims accepts a request without any lock or option. A retry may omit them, so that a long
+// wait does not send and log thousands of lock names with every poll (N15).
 func checkClaims(r *pb.AcquireRequest) *pb.Error {
 	hasOwnClaim := r.GetLock() != "" || hasOptions(r)
 	switch {

@@ -103,10 +103,13 @@ func (q *Queue) reserveAcquire(r *reservation, user *account, req *pb.AcquireReq
 	if own > user.quota.LeasesPerSession {
 		return access.LimitError("leases_per_session", user.quota.LeasesPerSession)
 	}
+	// This session alone would exceed the user's quota. Unlike with the full quota below, waiting
+	// for other sessions to end would not help.
 	if own > user.quota.Leases {
 		return access.LimitError("leases", user.quota.Leases)
 	}
 	for claim := range request.Claims(req) {
+		// A minimum hold can outlive its session. A lease cannot, so its own TTL needs no check.
 		if claim.GetMinHold().AsDuration() > user.quota.MaxTTL {
 			return access.LimitError("max_ttl", user.quota.MaxTTL)
 		}

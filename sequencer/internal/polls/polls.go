@@ -19,7 +19,8 @@ import (
 const (
 	// maxAcquirePoll is the longest time that an Acquire is parked (A2).
 	maxAcquirePoll = 20 * time.Second
-	// maxEventPoll is the longest time that a ListEvents is parked (A4).
+	// maxEventPoll is the longest time that a ListEvents is parked. An idle watcher thus gets a
+	// response that often, and can tell a quiet service from a dead connection (A4).
 	maxEventPoll = 10 * time.Second
 )
 
@@ -69,12 +70,15 @@ func (t *Table) SetMachine(m *machine.Machine) { t.machine = m }
 // responds with resp instead.
 func (t *Table) AddAcquire(call *admission.Call, resp *pb.Response) {
 	req := call.Request.GetAcquire()
-	// A session has at most one parked call, so a second one makes the first return (A2).
+	// The client has retried or sent a new acquire, so the earlier call is obsolete. Answering it
+	// keeps a session to one parked call (A2).
 	if earlier := t.acquires[req.SessionId]; earlier != nil {
 		t.Answer(earlier)
 	}
 
 	session, _ := t.machine.Session(req.SessionId) // it is queued, so it is open
+	// An acquire extends its session when it arrives, but not while it is parked. Returning after a
+	// third of the TTL leaves the client time to repeat it before the session expires.
 	timeout := min(time.Duration(session.TTL)/3, maxAcquirePoll)
 	if req.PollTimeout != nil {
 		timeout = min(timeout, req.PollTimeout.AsDuration())
@@ -98,6 +102,8 @@ func (t *Table) AddWatch(call *admission.Call, cursor *feed.Cursor, resp *pb.Res
 		t.config.Respond(call, resp)
 		return
 	}
+	// A watch whose caller has gone counts against the quota until it times out, so end those
+	// before rejecting this one.
 	if !t.config.Admission.MayWatch(call) {
 		t.answerAbandoned()
 	}
