@@ -166,6 +166,7 @@ func (l *Lock) acquire(c *Acquire, r *Response) error {
 		r.Lease = n.Entry
 		return nil
 	}
+	// The queued requests for an older version of the work are now obsolete (N13).
 	if version := l.skips.version(); version != 0 && version < n.Latest {
 		l.replace(n, c.Now, r)
 		return nil
@@ -206,7 +207,9 @@ func CheckOptions(o *lease.Options) error {
 	return nil
 }
 
-// compatible reports whether a request with options o can hold the lock now (L1, N10, N11, N16).
+// compatible reports whether a request with options o can hold the lock now, ignoring the queue. A
+// minimum hold blocks every request, and a request for a semaphore slot needs fewer holders than
+// its limit, or than the size that overrides it (L1, N10, N11, N16).
 func (l *Lock) compatible(o *lease.Options) bool {
 	switch {
 	case l.minHold != nil:
@@ -221,7 +224,8 @@ func (l *Lock) compatible(o *lease.Options) bool {
 }
 
 // isFree reports whether a request with options o and the given arrival number can be granted now.
-// Even a compatible request must not overtake an older one (Q1).
+// Even a compatible request must not overtake an older one, or a stream of shared requests could
+// starve an exclusive one (Q1).
 func (l *Lock) isFree(o *lease.Options, number uint64) bool {
 	first := l.queue.First()
 	return (first == nil || number < first.Number) && l.compatible(o)
@@ -312,6 +316,8 @@ func (l *Lock) revoke(c *Revoke, r *Response) bool {
 func (l *Lock) release(c *Release, r *Response) bool {
 	n := l.find(c.Client, c.Token)
 	if n == nil {
+		// The lease may have expired just before this release, and left the minimum hold that the
+		// sender wants to avoid.
 		if c.SkipMinHold && l.hasMinHoldOf(c.Client, c.Token) {
 			l.endMinHold(c.Cause, c.Now, r)
 		}
@@ -352,7 +358,9 @@ func (l *Lock) expire(now lease.Instant, r *Response) {
 	}
 }
 
-// endLease removes a holder, and starts a minimum hold if the lease ended too soon (N10).
+// endLease removes a holder. If the lease ends before its MinHold has passed, it leaves a minimum
+// hold, which blocks the lock for the rest of that time so that a short job does not run again at
+// once (N10).
 func (l *Lock) endLease(n *node, cause lease.Cause, skipMinHold bool, now lease.Instant, r *Response) {
 	r.emit(lease.EventLeaseEnded, cause, now, &n.Entry)
 	until := n.Since.Add(n.MinHold)

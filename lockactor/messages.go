@@ -65,7 +65,8 @@ type Renew struct {
 	Client   *lease.ClientInfo
 	Token    lease.Token
 	Deadline lease.Instant
-	// ExtendOnly leaves the lease unchanged if Deadline would shorten it (N7).
+	// ExtendOnly leaves the lease unchanged if Deadline would shorten it. A request from the
+	// network needs that, because it may be a late duplicate (N7).
 	ExtendOnly bool
 }
 
@@ -88,8 +89,8 @@ type Release struct {
 	// SkipMinHold prevents a minimum hold. If the lease with Token has already ended, it clears
 	// the minimum hold that the lease left (N10).
 	SkipMinHold bool
-	// DeferAdvance leaves the queue as it is until an [Advance], so that other leases and requests
-	// can end at the same instant (N3).
+	// DeferAdvance leaves the queue as it is until an [Advance], so that the lock does not pass to
+	// a waiter whose session ends at the same instant (N3).
 	DeferAdvance bool
 }
 

@@ -87,6 +87,8 @@ func (x *skipIndex) withValue(value string) []*node {
 
 // turnAway withdraws a new request at once if it is done or outdated, and reports whether it did.
 func (l *Lock) turnAway(request *lease.Entry, now lease.Instant, r *Response) bool {
+	// The request never joins the queue, but gets both events, so that its session and the watchers
+	// see it end like one that was skipped while it waited.
 	withdraw := func(cause lease.Cause) *lease.Event {
 		r.emit(lease.EventQueued, cause, now, request)
 		withdrawn := r.emit(lease.EventWithdrawn, cause, now, request)

@@ -53,7 +53,8 @@ func (c *Cell) Write(key, value string, token lease.Token) bool {
 	return true
 }
 
-// Delete removes the value under key, if any. It is fenced like Write (N12).
+// Delete removes the value under key, if any. It is fenced like Write, so that a stalled holder
+// cannot delete what its successor wrote (N12).
 func (c *Cell) Delete(key string, token lease.Token) bool {
 	if token < c.accepted {
 		return false
