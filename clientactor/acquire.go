@@ -32,7 +32,8 @@ func (c *ClientState) acquire(req *Acquire) (Verdict, error) {
 	claims := slices.Clone(req.Claims)
 	slices.SortFunc(claims, compareClaims)
 	if !isNew {
-		// A cancel that overtook its acquire has recorded no arguments.
+		// A retry may omit its claims. A canceled acquire is exempt from the comparison, because a
+		// cancel that overtook its acquire has recorded no arguments.
 		sameArguments := len(claims) == 0 || slices.Equal(claims, last.Claims)
 		if !sameArguments && last.Status != Canceled {
 			return Mismatch, nil
@@ -125,6 +126,8 @@ func (last *LastAcquire) update(e *lease.Event) Verdict {
 	case lease.EventWithdrawn:
 		return last.withdrawn(e.Cause)
 	case lease.EventRevoked, lease.EventLeaseEnded:
+		// An acquire of several locks has lost one while it awaits the rest, so it can no longer
+		// hold them all.
 		if last.Status == Queued {
 			return Abandoned
 		}
@@ -145,13 +148,14 @@ func (last *LastAcquire) withdrawn(cause lease.Cause) Verdict {
 		last.Status = Replaced
 	case cause == lease.CauseDone:
 		last.Status = Done
-	case last.Status == Queued:
+	case last.Status == Queued: // a victim already has the status Deadlock, and keeps it
 		last.Status = Canceled
 	}
 	return last.endWait()
 }
 
-// endWait returns the verdict for a wait that has ended without a grant.
+// endWait returns the verdict for a wait that has ended without a grant. An acquire of several
+// locks may have taken some by then, and Abandoned tells the sender to release them.
 func (last *LastAcquire) endWait() Verdict {
 	if len(last.Tokens) > 0 {
 		return Abandoned
