@@ -36,6 +36,7 @@ func (g *Graph) explain(req *Explain) (*lease.Deadlock, error) {
 		return nil, fmt.Errorf("deadlock: client %q is not on a cycle through %q", req.Victim.Name, req.Requester.Name)
 	}
 
+	// Omit the oldest members, because the victim is the youngest.
 	omitted := max(len(members)-maxMembers, 0)
 	return &lease.Deadlock{
 		Requester: requester.client,
@@ -135,6 +136,7 @@ func (e *explainer) walk(start, target *clientNode) []edge {
 			// The order of the map depends on its history, which must not affect the result.
 			slices.SortFunc(blockers, func(a, b blocker) int { return cmp.Compare(a.token, b.token) })
 		}
+		// Only under the rule AnyCycle does a waiter also have edges to those ahead of it.
 		if e.stuck == nil {
 			for a := c.link.Ahead(); a != nil && !seen[a]; a = a.link.Ahead() {
 				blockers = append(blockers, blocker{clientNode: a, mode: a.mode})

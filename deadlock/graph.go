@@ -286,7 +286,8 @@ func (g *Graph) enqueue(c *clientNode, l *lockNode, e *lease.Event) error {
 		if err != nil || predecessor.waitsFor != l {
 			return fmt.Errorf("client %q is not queued", e.Detail.Predecessor.Name)
 		}
-		// The predecessor waits at the end of the queue for the event that withdraws it.
+		// Two requests cannot share a number, and the event that withdraws the predecessor comes
+		// later. Until then, it waits at the end of the queue.
 		number = predecessor.link.Number()
 		limit := predecessor.link.Limit()
 		l.queue.Remove(&predecessor.link)
@@ -307,7 +308,8 @@ func (c *clientNode) dequeue() {
 }
 
 // withdraw dequeues c, and counts it if that raises another waiter's need: the number of holders
-// that keep that waiter waiting.
+// that keep that waiter waiting. A higher need can resolve a deadlock, so the count tells the
+// sender to search again before it aborts the next victim.
 func (g *Graph) withdraw(c *clientNode) {
 	if c.lowersNeed() {
 		g.summary.RaisedNeeds++
