@@ -222,6 +222,8 @@ func (s *Session) awaitGrant(ctx context.Context, a *acquisition) (_ []*Lease, l
 	enclosing := s.enclosingSessions(ctx)
 	hasOnWait := slices.ContainsFunc(a.claims, func(c Claim) bool { return c.onWait != nil })
 	noWait := slices.ContainsFunc(a.claims, func(c Claim) bool { return c.noWait })
+	// A caller with enclosing sessions needs the holders at once too, because it may be waiting for
+	// itself, which the service cannot detect.
 	timeout := s.firstPollTimeout(ctx, a.prompt || hasOnWait || len(enclosing) > 0)
 	lateGrants := 0
 	for {
@@ -266,8 +268,9 @@ func (s *Session) awaitGrant(ctx context.Context, a *acquisition) (_ []*Lease, l
 				return nil, last, fmt.Errorf("%w: its TTL keeps passing before the response arrives", ErrLeaseLost)
 			}
 		case pb.AcquireStatus_ACQUIRE_STATUS_ENDED:
-			// final is still false, so the deferred function cancels the request. That clears the
-			// minimum hold of this lease, which was never used (N10).
+			// The lease was never used, but with MinHold it would keep the lock unavailable even
+			// though it has ended. final stays false, so that the deferred function cancels the
+			// request, which clears that hold (N10).
 			return nil, last, fmt.Errorf("%w: it ended before the grant arrived", ErrLeaseLost)
 		case pb.AcquireStatus_ACQUIRE_STATUS_ALREADY_HELD:
 			final = true
@@ -309,7 +312,8 @@ func (s *Session) firstPollTimeout(ctx context.Context, atOnce bool) time.Durati
 	return timeout
 }
 
-// pollTimeout returns how long the service parks an acquire by default (A2).
+// pollTimeout returns how long the service parks an acquire by default. The client repeats the
+// service's formula, because it must know when a response is overdue (A2).
 func (s *Session) pollTimeout() time.Duration { return min(s.ttl/3, maxPoll) }
 
 // sendPoll runs one Acquire call, which the service parks for at most the given time. It stores the

@@ -126,6 +126,8 @@ func (s *Session) beginClose() (unverified []*Lease, expired bool, idle <-chan s
 	var timedOut []*Lease
 	for _, l := range s.leases {
 		l.checkExpiry()
+		// A timeout is only the client's own decision, so the service may still reveal that such a
+		// lease was revoked before its deadline.
 		if l.lost == nil || l.timedOut {
 			unverified = append(unverified, l)
 		}
@@ -163,9 +165,10 @@ func (s *Session) sendClose(expired bool) (*pb.CloseSessionResponse, error) {
 	}
 
 	// Send the cleanups, which are the unacknowledged releases and cancels, before CloseSession.
-	// Otherwise a lease with MinHold that the application never used could keep its lock
-	// unavailable (N10). First wait for the session's turn to acquire, so that an acquire that
-	// Close has just interrupted has added its own cleanup.
+	// They can clear the minimum hold of a lease that the application never used, whereas
+	// CloseSession would leave it, and the lock would stay unavailable (N10). First wait for the
+	// session's turn to acquire, so that an acquire that Close has just interrupted has added its
+	// own cleanup.
 	select {
 	case s.turn <- struct{}{}: // never drained, because the session has ended
 	case <-ctx.Done():

@@ -187,9 +187,10 @@ func (s *Session) cancelLastSet(leases []*Lease) *pb.Request {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	set := slices.DeleteFunc(slices.Clone(leases), func(l *Lease) bool { return l.seq != s.seq || l.released })
-	// A cancel cannot tell the service that a lease has expired, so a set with such a lease needs
-	// separate releases (N7). If the set has a minimum hold, it is canceled all the same, because
-	// clearing the hold matters more than recording the expiry.
+	// Operators should see an expiry as such, and only a release can report one. A set with an
+	// expired lease therefore needs separate releases (N7). If the set has a minimum hold, it is
+	// canceled all the same, because clearing the hold matters more than recording the expiry. A
+	// cancel would also end a lease that must be kept until Close; see keepUntilClose.
 	hasMinHold := slices.ContainsFunc(set, func(l *Lease) bool { return l.minHold })
 	for _, l := range set {
 		l.checkExpiry()
@@ -256,8 +257,9 @@ func (g *Group) lossLocked() error {
 	return joinLeaseErrors(losses)
 }
 
-// clearMinHolds clears the minimum holds of the leases that were released early (N10). The
-// session's next acquire waits for that.
+// clearMinHolds clears the minimum holds of the leases that were released early. A job that starts
+// over would otherwise wait for the holds of its own previous attempt (N10). The session's next
+// acquire waits until they are cleared.
 func (g *Group) clearMinHolds() {
 	s := g.session
 	s.mu.Lock()

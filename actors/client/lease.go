@@ -40,7 +40,9 @@ type Lease struct {
 	extended chan struct{} // created on demand
 	group    *Group        // or nil
 	lost     error
-	timedOut bool // it is lost because it was not extended in time (N7)
+	// timedOut is set if the lease is lost because it was not extended in time. Its release says
+	// so, and operators then see an expiry instead of a normal end (N7).
+	timedOut bool
 	released bool // it has been released or abandoned
 	kept     bool // see keepUntilClose
 }
@@ -187,8 +189,9 @@ func (l *Lease) findIn(states []*pb.Lease) *pb.Lease {
 	return states[i]
 }
 
-// ended records that the service no longer has the lease. Before the deadline, that can only be
-// the result of a forced revocation (N4).
+// ended records that the service no longer has the lease. The service never moves an expiry
+// earlier, and the local deadline precedes it. Before that deadline, the cause can therefore only
+// be a forced revocation (N4).
 func (l *Lease) ended() {
 	l.checkExpiry()
 	// A context that is already canceled cannot report the revocation, so Close has to.

@@ -57,8 +57,9 @@ func (l *Lease) release(ctx context.Context, skipMinHold bool) error {
 	first := !l.released
 	l.released = true
 	tracked := l.remove()
-	// MinHold keeps a lock unavailable even after its lease has ended, so Abandon needs a request
-	// in any case (N10).
+	// A lease that is no longer tracked has ended or is already being released, so it needs no
+	// request. Abandon sends one anyway, to clear the minimum hold, which keeps a lock unavailable
+	// even after its lease has ended (N10).
 	needsRequest := tracked || skipMinHold
 	if !first || !needsRequest {
 		s.mu.Unlock()

@@ -244,7 +244,8 @@ func (r *runner) attempt(ctx, waitCtx context.Context, w *wait) (*Group, error) 
 	return g, nil
 }
 
-// acquire adds the job's locks to the empty group g, with one request (N15).
+// acquire adds the job's locks to the empty group g. It asks for all in one request, so that the
+// job normally holds none of them while it waits for another (N15).
 func (r *runner) acquire(ctx context.Context, g *Group, w *wait) error {
 	if len(r.job.Locks) > 0 {
 		a := &acquisition{claims: r.job.Locks, wait: w, onQueue: r.pending.Queued, prompt: r.pending.Sending()}

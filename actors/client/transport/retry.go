@@ -122,7 +122,9 @@ func isLeaderless(err error) bool {
 	return needsFailover(err) && (reason == pb.Reason_REASON_NOT_LOGGED || reason == pb.Reason_REASON_OUTCOME_UNKNOWN)
 }
 
-// hadNoEffect reports whether err proves that the service has not acted on a request (A3).
+// hadNoEffect reports whether err proves that the service has not acted on a request, so that even
+// a write may be repeated. The service acts only on what is in its log, so NOT_LOGGED is such a
+// proof (A3).
 func hadNoEffect(err error) bool {
 	_, notSent := errors.AsType[notSentError](err)
 	return notSent || ReasonOf(err) == pb.Reason_REASON_NOT_LOGGED

@@ -82,8 +82,9 @@ class Acquirer:
         respond_by = self.response_deadline()
         await self._register(request, respond_by)
 
-        # The service refuses latest with noWait, because the newest job must wait its turn (N13).
-        # If such a job is out of time, _poll gives up instead.
+        # A job that is out of time asks not to be queued. The service refuses that for a lock with
+        # latest, because the newest version would be turned away while an older one runs (N13).
+        # Such a job is queued, and _poll gives up instead.
         locks = request.locks.values()
         no_wait = now() >= self._deadline and not any(lock.latest for lock in locks)
         claims = [lock._message(no_wait) for lock in locks]

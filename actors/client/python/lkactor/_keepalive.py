@@ -69,7 +69,9 @@ class KeepAliveSender:
             wake_at = due
             poll = self._poll
             if poll and poll.parked_at > -math.inf:
-                # A parked poll has extended the session (N5). The next one needs time to be parked.
+                # The service extends a session on every acquire, so a parked poll counts as a
+                # keepalive (N5). A poll lasts as long as the keepalive interval. Without the grace,
+                # a keepalive would thus be due just before the next poll is parked.
                 self.record.polled(poll.parked_at)
                 grace = 0 if poll.done else poll.poll / 2
                 wake_at = max(due, self._due_after(poll.parked_at + grace))

@@ -115,7 +115,8 @@ class Lifecycle:
         while True:
             call = Call("OpenSession", body, failed=failed)
             opened = await state.transport.call(wait_in_background, call, deadline, check)
-            # After a stall, the session would expire before its first keepalive.
+            # If the response took nearly the whole TTL, as after a stall, the session could expire
+            # before its first keepalive. Open another one while there is time.
             if now() - opened.sent <= 0.9 * state.ttl or now() >= deadline:
                 return opened
             expiries.count(now() - opened.sent)
@@ -164,7 +165,8 @@ class Lifecycle:
         # The application waits less long, but a lock should not stay held because of a failover.
         deadline = now() + max(_cleanup.CLEANUP_TIMEOUT, min(state.ttl, state.connect_timeout))
         try:
-            # Otherwise a lease that the application never used could leave a minimum hold (N10).
+            # End the unused leases first. CloseSession would leave their min_hold in force, and the
+            # locks would stay unavailable although no work was done (N10).
             for call in calls:
                 with suppress(errors.Error):
                     await state.transport.call(wait_in_background, call, deadline)
@@ -179,6 +181,8 @@ class Lifecycle:
         last_seq = self._state.last_seq
         last_set = {request for request in unused if request.seq == last_seq and len(request.locks) > 1}
         calls = [request.clean_up_call() for request in unused if request not in last_set]
-        if last_set:  # a cancel releases all the leases of the last acquire (N6)
+        # A set, one acquire of several locks, may have thousands of leases. One cancel releases
+        # them all, but the service can cancel only a session's last acquire (N6).
+        if last_set:
             calls.append(Call("CancelAcquire", {"sessionId": self._state.id, "seq": last_seq}))
         return calls

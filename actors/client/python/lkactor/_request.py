@@ -47,6 +47,7 @@ class Request:
         body: Message = {"sessionId": self.session_id}
         if self.lease is None:
             return Call("CancelAcquire", body | {"seq": self.seq})
+        # If the work never started, min_hold must not keep the lock from the next job.
         body |= {"lock": self.lock, "token": self.lease.token, "skipMinHold": not self.started}
         if self.lease._lost_to(Cause.EXPIRED):
             body["expired"] = True  # so that operators see an expiry instead of a release (N7)

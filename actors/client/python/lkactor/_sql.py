@@ -47,6 +47,7 @@ def fenced(connection: Any, lease: Lease | tuple[str, int], *more: Lease | tuple
     raises StaleTokenError instead of running the block (F1). It commits at the end of the block,
     or rolls back if the block raises. The block itself must do neither.
     """
+    # All transactions lock these rows in the same order, so that they cannot deadlock on them.
     tokens = sorted(map(_scope_and_token, (lease, *more)))
     pid = os.getpid()
     with _transaction(connection) as cursor:
