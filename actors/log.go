@@ -107,6 +107,7 @@ func (l *engineLog) event(e *lease.Event, silence feed.Silence) {
 		l.interventions.Info("revoked a lease",
 			withSession(e, "lock", e.Lock, "token", e.Token, "force", force, "by", e.Detail.User)...)
 	case e.IsExpiry():
+		// Log the TTL that has passed: the session's, unless the lease had a deadline of its own.
 		ttl := e.Detail.SessionTTL
 		if e.Cause == lease.CauseExpired && e.Deadline <= e.At {
 			ttl = e.Deadline.Sub(e.Since) // including renewals

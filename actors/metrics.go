@@ -248,13 +248,14 @@ func (m *metrics) recordEvent(e *lease.Event) {
 			m.queueLength.Record(ctx, float64(e.Position))
 		}
 	case lease.EventGranted:
-		// A set waits in one queue at a time, so it may have waited without having been in this
-		// lock's queue (N15).
+		// FromQueue alone is not enough. A set waits in one queue at a time, so it may have waited
+		// without having been in this lock's queue (N15).
 		if !e.FromQueue && e.Waited == 0 {
 			m.grants.Add(ctx, 1, notWaited...)
 			return
 		}
 		m.grants.Add(ctx, 1, waited...)
+		// A set has one wait for all its locks, so only its last grant records it.
 		if !e.Partial {
 			m.waitTime.Record(ctx, time.Duration(e.Waited).Seconds(), granted...)
 		}

@@ -36,8 +36,9 @@ func (c *cluster) view() (*node.View, error) {
 	return view, nil
 }
 
-// confirmLeadership returns the view in which this member leads. It performs a read, which only a
-// leader with a quorum answers (E2).
+// confirmLeadership returns the view in which this member leads. The view alone proves nothing,
+// because a leader that is cut off may not know yet that it was replaced. So confirmLeadership
+// performs a read, which only a leader with a quorum answers (E2).
 func (c *cluster) confirmLeadership(ctx context.Context) (*node.View, error) {
 	notLeader := pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "member %q is not the leader", c.Self.Name)
 	view := c.Node.View()

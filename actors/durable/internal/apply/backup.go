@@ -65,6 +65,8 @@ func ReadBackup(backup io.Reader, setting lease.Token) (*Restored, error) {
 		return nil, err
 	}
 	restored := &Restored{State: state, Floor: floor, Taken: backupTime(header, state)}
+	// Recover also revokes every lease and cancels every queued request, so that a client that was
+	// left running loses the locks that it had at the time of the backup.
 	state.Recover(floor)
 	return restored, nil
 }

@@ -168,9 +168,10 @@ func (b *batcher) send(q *queue) {
 	})
 }
 
-// learn records until when a session has enough time left for a keepalive to be held. That is a
-// safe estimate: no lease outlives its session, and the remaining time counts from the leader's
-// timestamp, which is later than received (N4).
+// learn records until when a session has enough time left for a keepalive to be held. It takes that
+// time from the longest lease in resp, and never overestimates it: no lease outlives its session,
+// and a lease's remaining time counts from the leader's timestamp, which is later than received,
+// when the keepalive reached this follower (N4).
 func (b *batcher) learn(sessionID string, received time.Time, resp *pb.Response) {
 	leases := resp.GetKeepAlive().GetLeases()
 	var remaining time.Duration

@@ -56,7 +56,8 @@ func (j *Joiner) discover(ctx context.Context, dialer *peer.Dialer) (reason erro
 		case !maps.Equal(report.Listed, j.config.Listed):
 			reason = differentListError(report)
 		case report.TokenFloor != j.config.TokenFloor:
-			// Only the first leader's setting would apply to the first tokens (E4).
+			// Any member may become the first leader, and only its floor would apply to the first
+			// tokens. They could then be below the floor that another member was given (E4).
 			reason = fmt.Errorf("member %q has the token floor %s, but this member has %s; give all members the same "+
 				"one (--token-floor)", other.Name, formatFloor(report.TokenFloor), formatFloor(j.config.TokenFloor))
 		case report.TokenFloor == machine.AutoTokenFloor && report.Time.Sub(sent).Abs() > maxClockSkew:
