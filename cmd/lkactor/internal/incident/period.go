@@ -125,6 +125,8 @@ func (f *explainFlags) each(cmd *cobra.Command, log *trace.Log, emit func(*trace
 		return cli.Exitf(cli.ExitData, "no history file for that time could be read")
 	}
 	endsEarlier := isBefore(log.Last, f.from)
+	// A history that ends shortly before the period may be complete, because an idle server records
+	// nothing. That deserves only a warning.
 	mayBeIdle := f.from.Wall.Sub(log.Last.Wall) <= maxIdleTime && !f.from.Wall.After(time.Now())
 	switch {
 	case endsEarlier && !log.IsHistory():

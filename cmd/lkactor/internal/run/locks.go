@@ -135,8 +135,10 @@ func (h *heldLocks) guardDeadline() time.Duration {
 	return min(deadline, h.lostAt+guard.StopTime(h.ttl))
 }
 
-// expire gives the leases up because they could not be extended in time (N7). It does nothing if
-// the job is being stopped for another reason.
+// expire gives the leases up because they could not be extended in time. The guard needs longer to
+// stop a job than the client allows for, so this cannot be left to the client's timers. The service
+// then records an expiry instead of a normal release (N7). expire does nothing if the job is being
+// stopped for another reason.
 func (h *heldLocks) expire() {
 	if h.group.Context().Err() != nil {
 		return

@@ -21,7 +21,8 @@ import (
 //
 // After a wrong result, the state of the recorded service is unknown. Further differences that
 // involve the same lock or client are therefore counted as consequences, not as new problems. The
-// store is independent of the leases (F2) and is tracked separately.
+// store is tracked separately: it compares only tokens and never consults the leases, so a wrong
+// lease does not excuse a wrong write or read (F2).
 type comparison struct {
 	report       *Report
 	plain        *trace.Plain

@@ -31,8 +31,10 @@ func (c *clockCheck) observe(op *plain.Operation) {
 		c.latest = op.At
 		c.started = true
 	}
-	// A repeat runs its template Count times, Step apart, and each run advances the clock (R4). A
-	// repeat that would end beyond the largest timestamp is rejected, and runs nothing.
+	// A repeat runs its template Count times, Step apart, and each run advances the clock, so the
+	// next operation must be compared with the last run (R4). There are two exceptions. A repeat
+	// that would end beyond the largest timestamp is rejected, and runs nothing. A template with an
+	// unknown name fails before it can move the clock.
 	r := op.Repeat
 	if op.Kind == plain.Repeat && r.Fits(c.latest) && !r.Template.Untimed {
 		c.latest += lease.Instant(r.Count-1) * lease.Instant(r.Step)

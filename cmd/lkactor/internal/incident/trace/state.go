@@ -38,8 +38,9 @@ type LockState struct {
 type Claim struct {
 	Event
 	Revoked bool `json:"revoked,omitzero"`
-	// Circular marks a holder of a semaphore that waits for the semaphore's own queue, which
-	// therefore depends on the other holders (N11).
+	// Circular marks a holder of a semaphore that waits, through other clients, for the semaphore's
+	// own queue. That is no deadlock, because another holder can still finish and free a slot, but
+	// the queue then depends on those other holders (N11).
 	Circular bool `json:"circular,omitzero"`
 
 	order int

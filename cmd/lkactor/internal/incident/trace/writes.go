@@ -59,7 +59,9 @@ func (t *tracer) staleWrite(e *Event, key string, accepted lease.Token) {
 }
 
 func (e *Event) writer() string {
-	if e.Client == "" { // the store accepts tokens that were never granted (F2)
+	// The owner may be unknown. The grant may be too old to be remembered, and in a plain log the
+	// store even accepts tokens that were never granted, because it never consults the leases (F2).
+	if e.Client == "" {
 		return fmt.Sprintf("token %d", e.Token)
 	}
 	return fmt.Sprintf("token %d of %s", e.Token, escape.Quoted(e.Client))
