@@ -155,7 +155,7 @@ func start(system *actor.ActorSystem, config Config) (*Engine, error) {
 	e.sequencer = handle
 	e.newClient = client.Factory(loggingTransport{handle, log.Logger})
 
-	err = metrics.observe(handle, e.journal)
+	err = metrics.observe(handle, e.journal, e.Client())
 	if err == nil && e.journal != nil {
 		err = e.journal.Start(handle.Replica())
 	}

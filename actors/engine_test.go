@@ -324,6 +324,29 @@ func TestOldestWait(t *testing.T) {
 	})
 }
 
+func TestBacklogGaugeCountsTheJobsThatTheServiceCannotSee(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const jobs = 2000
+		reader := metric.NewManualReader()
+		engine, c := start(t, actors.Config{Meter: metric.NewMeterProvider(metric.WithReader(reader)).Meter("test")})
+		holder := must(c.NewSession(t.Context(), "holder"))
+		must(holder.Acquire(t.Context(), "L"))
+		for range jobs {
+			go engine.Client().WithLock(t.Context(), "L", func(context.Context, *client.Lease) error { return nil })
+		}
+		synctest.Wait()
+		got := collect(t, reader)
+		if backlog, waiting := got["lkactor.backlog"], got["lkactor.waiting"]; backlog == 0 || backlog+waiting != jobs {
+			t.Errorf("%v jobs are held back and %v are queued, want %d in all", backlog, waiting, jobs)
+		}
+		holder.Close()
+		synctest.Wait()
+		if backlog := collect(t, reader)["lkactor.backlog"]; backlog != 0 {
+			t.Errorf("%v jobs are held back after all have ended", backlog)
+		}
+	})
+}
+
 func TestRefusalMetrics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reader := metric.NewManualReader()

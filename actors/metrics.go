@@ -10,6 +10,7 @@ import (
 	"go.opentelemetry.io/otel/metric"
 	"go.opentelemetry.io/otel/metric/noop"
 
+	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer"
 )
@@ -115,9 +116,9 @@ type memberJournal interface {
 	DroppedHistory() uint64
 }
 
-// observe registers the metrics that are read from the sequencer and the journal when they are
-// collected.
-func (m *metrics) observe(handle *sequencer.Handle, journal sequencer.Journal) error {
+// observe registers the metrics that are read from the sequencer, the journal and the engine's
+// client when they are collected.
+func (m *metrics) observe(handle *sequencer.Handle, journal sequencer.Journal, c *client.Client) error {
 	var errs []error
 	counter := func(name, unit, description string) metric.Int64Observable {
 		c, err := m.meter.Int64ObservableCounter(name, metric.WithUnit(unit), metric.WithDescription(description))
@@ -134,6 +135,8 @@ func (m *metrics) observe(handle *sequencer.Handle, journal sequencer.Journal) e
 	visits := counter("lkactor.graph.visits", "{edge}", "Edges examined by deadlock searches.")
 	sessions := gauge("lkactor.sessions", "{session}", "Open sessions in the cluster.")
 	waiting := gauge("lkactor.waiting", "{request}", "Queued requests in the cluster.")
+	backlog := gauge("lkactor.backlog", "{job}",
+		"Jobs that an embedded engine's own clients are holding back. A server always reports 0.")
 	paused := gauge("lkactor.paused_pools", "{pool}", "Pools in the cluster whose stored size is 0.")
 	oldestWait, err := m.meter.Float64ObservableGauge("lkactor.oldest_wait", metric.WithUnit("s"),
 		metric.WithDescription("The longest that a queued job has waited in all, or 0. Only the leader reports it."))
@@ -176,6 +179,7 @@ func (m *metrics) observe(handle *sequencer.Handle, journal sequencer.Journal) e
 		if handle.Err() != nil {
 			return nil // a stopped engine has nothing to report
 		}
+		o.ObserveInt64(backlog, int64(c.Backlog()))
 		isReady := err == nil
 		if member, ok := journal.(memberJournal); ok {
 			isReady = isReady && member.Ready() == nil
@@ -208,7 +212,7 @@ func (m *metrics) observe(handle *sequencer.Handle, journal sequencer.Journal) e
 	}
 	m.registration, err = m.meter.RegisterCallback(collect,
 		operations, visits, sessions, waiting, oldestWait, dropped, leader, cluster, used, quota,
-		ready, voters, reachable, elections, snapshots, refusingHold, paused)
+		ready, voters, reachable, elections, snapshots, refusingHold, paused, backlog)
 	return err
 }
 

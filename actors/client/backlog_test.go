@@ -186,8 +186,10 @@ func TestClientsOfAnEngineShareTheirBacklogAndTheirLog(t *testing.T) {
 		await := startBacklog(t, engine.Client, func(int) string { return "L" })
 		time.Sleep(4 * time.Second)
 		wantEqual(t, "sessions", countSessions(t, holder), 1+768)
+		wantEqual(t, "backlog", holder.Backlog(), backlogJobs-768)
 		check(t, holder.Close()) // the other clients stay open
 		await(nil)
+		wantEqual(t, "backlog", holder.Backlog(), 0)
 
 		wantEqual(t, "lines about the backlog", strings.Count(log.String(), "wait in this process"), 1)
 		wantAtMost(t, "lines", strings.Count(log.String(), "\n"), 100)

@@ -29,6 +29,9 @@ const (
 	startOverDelay = 100 * time.Millisecond
 	// maxSlowAttempts is how many attempts in a row may fail because the service responds too late.
 	maxSlowAttempts = 3
+	// openGrace is how long a job whose WaitContext is done still waits for the session that it is
+	// opening. Without the response, the job could not close that session.
+	openGrace = 2 * time.Second
 )
 
 // A runner is the state of one call of [Client.Run]:
@@ -61,6 +64,9 @@ func newRunner(ctx context.Context, c *Client, job Job, work func(context.Contex
 	job.Locks = locks
 	job.Name = cmp.Or(job.Name, filepath.Base(os.Args[0]))
 	job.Logger = cmp.Or(job.Logger, c.log)
+	if job.WaitContext == nil {
+		job.WaitContext = context.Background()
+	}
 	spec := c.backlogSpec(ctx, &job)
 	return &runner{client: c, job: job, work: work, pending: c.backlog.NewJob(spec), urgent: spec.Urgent}, nil
 }
@@ -118,6 +124,7 @@ func (r *runner) run(ctx context.Context) (err error) {
 		}
 
 		r.result.Started = true
+		r.job.WaitContext = context.Background() // work that has begun must be able to start over
 		victim, err := r.perform(g)
 		if !victim {
 			return err
@@ -154,6 +161,9 @@ func (r *runner) begin(ctx context.Context) (*Group, error) {
 		// The cause of ctx may be the loss or deadlock of an enclosing job, so check that first.
 		if waitCtx.Err() != nil {
 			return nil, w.annotate(err)
+		}
+		if err := timing.ContextError(r.job.WaitContext); err != nil {
+			return nil, err
 		}
 		if refusal := fullQuota(err); refusal != nil && !r.urgent {
 			r.returnToBacklog(w, refusal)
@@ -220,12 +230,14 @@ func isExpiry(err error) bool {
 
 // attempt tries once to acquire the job's locks. ctx is for the work, and waitCtx limits this call.
 func (r *runner) attempt(ctx, waitCtx context.Context, w *wait) (*Group, error) {
-	if waitCtx.Err() != nil {
-		return nil, timing.ContextError(waitCtx)
+	if err := r.checkCanceled(waitCtx); err != nil {
+		return nil, err
 	}
 	if err := r.ensureSession(waitCtx, w); err != nil {
 		return nil, err
 	}
+	waitCtx, stop := timing.WithCancelOf(waitCtx, r.job.WaitContext)
+	defer stop()
 	r.result.Attempts++
 	g := r.session.newGroup(ctx)
 	if err := r.session.beginJob(g); err != nil {
@@ -236,12 +248,24 @@ func (r *runner) attempt(ctx, waitCtx context.Context, w *wait) (*Group, error) 
 	if err == nil {
 		err = g.awaitMargin(waitCtx)
 	}
+	if err == nil {
+		err = r.checkCanceled(ctx)
+	}
 	if err != nil {
 		g.abandonInBackground()
 		r.session.endJob()
 		return nil, err
 	}
 	return g, nil
+}
+
+// checkCanceled returns an error if ctx or the job's WaitContext is done.
+//
+// A cancellation reaches derived contexts one at a time. During a shutdown, a running job can
+// therefore release a lock to this job before this job's own wait is interrupted. Only the caller's
+// contexts show reliably that the work must not begin.
+func (r *runner) checkCanceled(ctx context.Context) error {
+	return cmp.Or(timing.ContextError(ctx), timing.ContextError(r.job.WaitContext))
 }
 
 // acquire adds the job's locks to the empty group g. It asks for all in one request, so that the
@@ -268,11 +292,16 @@ func (r *runner) ensureSession(ctx context.Context, w *wait) error {
 	}
 	start := time.Now()
 	defer func() { r.result.Waited += time.Since(start) }()
-	err := r.pending.Wait(ctx, r.client.ctx)
-	w.heldBack(r.pending.Obstacle())
-	if err != nil {
+	if err := r.waitInBacklog(ctx, w); err != nil {
 		return fmt.Errorf("open session %q: %w", r.job.Name, err)
 	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stop := context.AfterFunc(r.job.WaitContext, func() {
+		timing.Sleep(ctx, openGrace)
+		cancel()
+	})
+	defer stop()
 	options := sessionOptions{ttl: r.job.TTL, metadata: r.job.Metadata}
 	s, err := r.client.open(ctx, options.request(r.job.Name))
 	if err != nil {
@@ -283,6 +312,16 @@ func (r *runner) ensureSession(ctx context.Context, w *wait) error {
 	}
 	r.session = s
 	return nil
+}
+
+// waitInBacklog returns nil when the job may open a session.
+func (r *runner) waitInBacklog(ctx context.Context, w *wait) error {
+	ctx, stop := timing.WithCancelOf(ctx, r.job.WaitContext)
+	defer stop()
+	err := r.pending.Wait(ctx, r.client.ctx)
+	w.heldBack(r.pending.Obstacle())
+	// During a drain, each job that leaves admits another, which must not open a session.
+	return cmp.Or(err, timing.ContextError(r.job.WaitContext))
 }
 
 // closeSession passes the locks on. Unlike a release, it can discover a forced revocation, which it
@@ -346,9 +385,11 @@ func (r *runner) pauseAsVictim(ctx context.Context, err error) {
 	r.pause(ctx, timing.Jitter(min(time.Duration(n*n)*minVictimBackoff, maxVictimBackoff)))
 }
 
-// pause waits for d, or until ctx is done or the client is closed.
+// pause waits for d, or until ctx or the job's WaitContext is done or the client is closed.
 func (r *runner) pause(ctx context.Context, d time.Duration) {
 	ctx, stop := timing.WithCancelOf(ctx, r.client.ctx)
+	defer stop()
+	ctx, stop = timing.WithCancelOf(ctx, r.job.WaitContext)
 	defer stop()
 	defer r.session.recordWait(time.Now())
 	timing.Sleep(ctx, d)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/job"
+	"github.com/leasekeeper/lkactor/actors/testutil/contexttest"
 )
 
 // errShutdown wraps context.Canceled, as the cause of a released lease does.
@@ -88,5 +89,61 @@ func TestWorkThatIgnoresTheTaskContextIsReported(t *testing.T) {
 		system.Root.Spawn(actor.PropsFromProducer(job.Run(h.Client, task)))
 		time.Sleep(2 * time.Minute)
 		wantEqual(t, "warnings", count(log, `a job is still running.* cause="shutdown`), 1)
+	})
+}
+
+func TestWaitContextEndsOnlyTheWaitingJob(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		waitCtx, drain := context.WithCancelCause(t.Context())
+		work := func(ctx context.Context, _ *client.Group) error { return sleep(ctx, time.Hour/2) }
+		task := job.Task{Name: "a", Locks: claims("L"), WaitContext: waitCtx, Func: work}
+		p := h.newParent()
+		p.run(task)
+		waiting := p.run(task)
+
+		drain(errShutdown)
+		done := p.done()
+		wantError(t, done.Err, errShutdown)
+		wantEqual(t, "job", done.PID, waiting)
+		wantEqual(t, "started", done.Started, false)
+		h.wantLock("L", "a")
+		check(t, p.result())
+	})
+}
+
+func TestJobThatIsGrantedAfterItsContextWasCanceledDoesNotBegin(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		l := h.hold("other", "L")
+		ctx, cancel := contexttest.WithSlowCancel(time.Second)
+		p := h.newParent()
+		p.run(job.Task{Context: ctx, Locks: claimsWith(minHold, "L"), Func: func(context.Context, *client.Group) error {
+			t.Error("the work began")
+			return nil
+		}})
+
+		cancel()
+		check(t, l.Release(t.Context()))
+		done := p.done()
+		wantError(t, done.Err, context.Canceled)
+		wantEqual(t, "started", done.Started, false)
+		h.wantLock("L", "")
+	})
+}
+
+func TestDrainLetsARestartedJobFinish(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		waitCtx, drain := context.WithCancel(t.Context())
+		defer drain()
+		p := h.newParent()
+		p.run(job.Task{Locks: claims("L"), WaitContext: waitCtx, Func: func(context.Context, *client.Group) error {
+			if waitCtx.Err() == nil {
+				drain()
+				panic("bug")
+			}
+			return nil
+		}})
+		done := p.done()
+		check(t, done.Err)
+		wantEqual(t, "attempts", done.Attempts, 2)
 	})
 }

@@ -132,6 +132,9 @@ func (a *jobActor) start(ctx actor.Context) {
 		ctx.Unwatch(ctx.Parent())
 	}
 
+	if state.result.Started {
+		a.task.WaitContext = nil // work that has begun must be able to start over
+	}
 	a.self = ctx.Self()
 	a.worker = &worker{
 		client: a.client,

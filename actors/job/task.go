@@ -30,6 +30,15 @@ type Task struct {
 	// context.
 	Context context.Context
 
+	// WaitContext, if not nil, limits only the wait. Once it is done, a job whose work has not begun
+	// sends [Done] with the context's error and cause. It has no effect after the work has begun,
+	// even if the job starts over or is restarted.
+	//
+	// To drain a scheduler, give all its tasks the same WaitContext and cancel it. Also cancel it when
+	// the scheduler receives [actor.Stopping]. Its jobs are stopped one at a time, so a waiting job
+	// could otherwise begin with the locks that a stopped job has released.
+	WaitContext context.Context
+
 	// Func does the work, on its own goroutine. g has the leases on Locks, and Func may acquire
 	// more through it, in any order. ctx is canceled when a lease is lost or the job is stopped.
 	//
@@ -67,12 +76,13 @@ type Task struct {
 
 func (t *Task) job(log *slog.Logger) client.Job {
 	return client.Job{
-		Name:     t.Name,
-		Locks:    t.Locks,
-		Wait:     t.Wait,
-		TTL:      t.TTL,
-		Metadata: t.Metadata,
-		Logger:   log,
+		Name:        t.Name,
+		Locks:       t.Locks,
+		Wait:        t.Wait,
+		WaitContext: t.WaitContext,
+		TTL:         t.TTL,
+		Metadata:    t.Metadata,
+		Logger:      log,
 	}
 }
 
@@ -93,7 +103,7 @@ func (t *Task) validate() error {
 //
 // A parent that is stopping or restarting still receives Done, and must not spawn jobs then,
 // because it has to wait for them. A job that a stopping parent spawns is canceled, but its work
-// may have begun by then.
+// may have begun by then, unless its WaitContext is done.
 type Done struct {
 	// PID identifies the job. It is the one that Spawn has returned.
 	PID *actor.PID
@@ -103,8 +113,8 @@ type Done struct {
 	// Err is the error of [client.Client.Run]. It is nil if Func returned nil, the actor stopped by
 	// itself or the work was skipped, and no lease is known to have been lost. It matches
 	// [context.Canceled] if the job was stopped while it was waiting, or running an actor. If the
-	// task's Context was what stopped it, Err matches that context's error and cause instead. If
-	// the work panicked and no restart succeeded, Err wraps only a [*PanicError].
+	// task's Context or WaitContext was what stopped it, Err matches that context's error and cause
+	// instead. If the work panicked and no restart succeeded, Err wraps only a [*PanicError].
 	Err error
 
 	// Result says whether the work has started or was skipped. It covers all restarts.

@@ -90,7 +90,10 @@ func (w *worker) run(ctx context.Context) {
 	}
 	w.err = errGoexit // stays if the function neither returns nor panics
 	// A client logs nothing by default, but an actor system always has a logger.
-	w.result, w.err = w.client.Run(ctx, w.task.job(w.log), w.workAndRecover)
+	result, err := w.client.Run(ctx, w.task.job(w.log), w.workAndRecover)
+	result.Started = w.result.Started // workAndRecover may have declined to begin
+	w.result = result
+	w.err = err
 
 	if err := w.result.CloseErr; errors.Is(err, client.ErrLeaseLost) {
 		w.log.Warn("a lease was lost before its session was closed", "job", w.task.Name, "error", err)
@@ -101,6 +104,12 @@ func (w *worker) run(ctx context.Context) {
 
 // workAndRecover does the work, and turns a panic into an error that ends the job.
 func (w *worker) workAndRecover(ctx context.Context, g *client.Group) (err error) {
+	// Run checks only the worker's context, which a cancellation of the task's may not have reached.
+	if err := timing.ContextError(w.task.Context); err != nil {
+		_ = g.Abandon(ctx) // closing the session finishes the releases
+		return err
+	}
+
 	// Run replaces this result, except after runtime.Goexit, when it never returns.
 	w.result.Started = true
 	w.result.Attempts++

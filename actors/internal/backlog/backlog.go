@@ -32,6 +32,7 @@ package backlog
 import (
 	"cmp"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/btree"
@@ -53,6 +54,8 @@ type Backlog struct {
 	// mu is a channel that serves as a mutex. If tens of thousands of goroutines wait for a
 	// sync.Mutex, the garbage collector of Go 1.26 pauses for seconds.
 	mu chan struct{}
+	// waiting counts the calls of Job.Wait in progress. It is the only field that mu does not guard.
+	waiting atomic.Int64
 
 	// These equal the constants with the same names, except in tests.
 	maxStarting int
@@ -110,6 +113,9 @@ func (b *Backlog) unlock() {
 	b.dispatch()
 	<-b.mu
 }
+
+// Len returns how many jobs the backlog is holding back.
+func (b *Backlog) Len() int { return int(b.waiting.Load()) }
 
 // NumLocks returns how many locks the backlog keeps in memory.
 func (b *Backlog) NumLocks() int {

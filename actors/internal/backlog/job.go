@@ -86,6 +86,8 @@ func (b *Backlog) NewJob(spec Spec) *Job {
 // canceled, or if the job is nested and has waited for a quota for too long. In any case, the
 // caller must go on to end the attempt.
 func (j *Job) Wait(ctx, owner context.Context) error {
+	j.backlog.waiting.Add(1)
+	defer j.backlog.waiting.Add(-1)
 	admitted := j.join()
 	for {
 		var recheck <-chan time.Time

@@ -33,9 +33,12 @@ func Overdue(due time.Time) time.Duration {
 	return max(0, time.Since(due))
 }
 
-// ContextError returns an error that matches both ctx.Err() and context.Cause(ctx). ctx must be
-// done.
+// ContextError returns an error that matches both ctx.Err() and context.Cause(ctx), or nil if ctx
+// is not done.
 func ContextError(ctx context.Context) error {
+	if ctx.Err() == nil {
+		return nil
+	}
 	cause := context.Cause(ctx)
 	if errors.Is(cause, ctx.Err()) {
 		return cause

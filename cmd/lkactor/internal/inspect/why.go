@@ -73,7 +73,8 @@ that size instead of a holder.`,
 	})
 }
 
-// notInUseError returns the error for a name that matches nothing. Its job may have ended.
+// notInUseError returns the error for a name that matches nothing. Its job may have ended, or may
+// not have reached the service yet.
 func notInUseError(name string, isSession, isLock bool) error {
 	word := cli.ShellWord(name, "NAME")
 	var hints string
@@ -82,6 +83,8 @@ func notInUseError(name string, isSession, isLock bool) error {
 	}
 	if isSession || !isLock {
 		hints += "\nFor a job that has ended, run: lkactor explain --client " + word
+		hints += "\nA Go job may also still be in its client's backlog, where the service cannot see it. " +
+			"To find the busy lock, run: lkactor why"
 	}
 	return fmt.Errorf("found no open session or lock in use named %q%s", name, hints)
 }

@@ -89,6 +89,9 @@ func TestWhyHintsAtEachPossibleKindOfName(t *testing.T) {
 		text := notInUseError("x", only.session, only.lock).Error()
 		offersLock := strings.Contains(text, "explain --lock x")
 		offersClient := strings.Contains(text, "explain --client x")
+		if strings.Contains(text, "in its client's backlog") != offersClient {
+			t.Errorf("want the backlog mentioned exactly if the name may be a job's: %s", text)
+		}
 		if offersLock == only.session || offersClient == only.lock {
 			t.Errorf("%+v: got %q", only, text)
 		}
