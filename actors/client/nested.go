@@ -134,6 +134,10 @@ func alreadyHeld(holder, upgrade string, held pb.Mode, wanted Claim) error {
 	if held == pb.Mode_MODE_SHARED && !wanted.shared {
 		return fmt.Errorf("%w by %s, and a shared lease cannot be upgraded: %s", ErrAlreadyHeld, holder, upgrade)
 	}
+	if held == pb.Mode_MODE_SHARED && wanted.limit > 0 {
+		return fmt.Errorf("%w by %s, and waiting for a second slot could deadlock: "+
+			"release the first slot, or give the nested work a pool of its own", ErrAlreadyHeld, holder)
+	}
 	return fmt.Errorf("%w by %s, and locks are not reentrant", ErrAlreadyHeld, holder)
 }
 

@@ -81,6 +81,7 @@ func TestUpgradeErrorSaysWhatToDo(t *testing.T) {
 		upgrade   = "a shared lease cannot be upgraded: release it, acquire the lock exclusively, and read again"
 		enclosing = "a shared lease cannot be upgraded: make that call acquire the lock exclusively"
 		reentrant = "locks are not reentrant"
+		pool      = "waiting for a second slot could deadlock: release the first slot, or .* a pool of its own"
 	)
 	exclusive := client.Limit(0)
 	for name, test := range map[string]struct {
@@ -90,7 +91,8 @@ func TestUpgradeErrorSaysWhatToDo(t *testing.T) {
 		"upgrade":   {client.Shared(), exclusive, upgrade, enclosing},
 		"downgrade": {exclusive, client.Shared(), reentrant, reentrant},
 		"exclusive": {exclusive, exclusive, reentrant, reentrant},
-		"semaphore": {client.Limit(1), client.Limit(1), reentrant, reentrant},
+		"semaphore": {client.Limit(1), client.Limit(1), pool, pool},
+		"no slot":   {exclusive, client.Limit(1), reentrant, reentrant},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {

@@ -18,6 +18,9 @@ from ._wire import Message
 
 NO_UPGRADE = "a shared lease cannot be upgraded"
 UPGRADE_ADVICE = f"{NO_UPGRADE}: release it, acquire the lock exclusively, and read again"
+POOL_ADVICE = (
+    "waiting for a second slot could deadlock: release the first slot, or give the nested work a pool of its own"
+)
 
 
 class NestingCheck:
@@ -112,6 +115,8 @@ def _held_by_block(lock: Lock, held_shared: bool) -> str:
     advice = "locks are not reentrant (use Client.acquire for a lock that is released elsewhere)"
     if held_shared and not lock.shared:
         advice = f"{UPGRADE_ADVICE}, all in one client.session() and with session.lock"
+    elif held_shared and lock.limit:
+        advice = POOL_ADVICE
     return f"lock {lock.name!r} is already held by an enclosing block of this thread or task, and {advice}"
 
 
@@ -119,4 +124,6 @@ def _held_by_parent(lock: Lock, held_shared: bool) -> str:
     advice = "locks are not reentrant"
     if held_shared and not lock.shared:
         advice = f"{NO_UPGRADE}: give the parent --lock {lock.name!r}"
+    elif held_shared and lock.limit:
+        advice = POOL_ADVICE
     return f"lock {lock.name!r} is already held by a parent 'lkactor run' or 'lkactor acquire', and {advice}"

@@ -20,10 +20,11 @@ from ._clock import Flag, Waiter, now, wait_in_asyncio
 from ._dispatcher import Call, Result
 from ._keepalive_record import KeepAliveRecord
 from ._lease import CLOSED, RELEASED, REVOKED_BY_FORCE, Cause, Lease, Loss, leases_by_token
+from ._lock import Lock
 from ._log import log
 from ._loop import in_background, wait_in_background
 from ._native import new_mutex
-from ._nesting import UPGRADE_ADVICE, blocked_task
+from ._nesting import POOL_ADVICE, UPGRADE_ADVICE, blocked_task
 from ._request import Request, stop_leases
 from ._status import acquire_error
 from ._tasks import Caller
@@ -104,7 +105,7 @@ class SessionState:
             if self.stopping:
                 raise errors.SessionEndedError(f"session {self.id} is closing")
             if status == "ACQUIRE_STATUS_ALREADY_HELD":
-                raise self._already_held(lock.name, lock.shared)
+                raise self._already_held(lock)
             if status != "ACQUIRE_STATUS_GRANTED":
                 error = acquire_error(lock, result.response)
                 if isinstance(error, errors.DeadlockError):
@@ -139,11 +140,15 @@ class SessionState:
                 lease._update(state, self._last_keepalive.sent)
         return leases
 
-    def _already_held(self, lock: str, shared: bool) -> errors.AlreadyHeldError:
+    def _already_held(self, lock: Lock) -> errors.AlreadyHeldError:
         """Return the error for a lock that this session holds. The caller must hold the mutex."""
-        held_shared = any(other.lease and other.lock == lock and other.lease.shared for other in self._requests)
-        advice = UPGRADE_ADVICE if held_shared and not shared else "locks are not reentrant"
-        return errors.AlreadyHeldError(f"lock {lock!r} is already held by this session; {advice}")
+        held_shared = any(other.lease and other.lock == lock.name and other.lease.shared for other in self._requests)
+        advice = "locks are not reentrant"
+        if held_shared and not lock.shared:
+            advice = UPGRADE_ADVICE
+        elif held_shared and lock.limit:
+            advice = POOL_ADVICE
+        return errors.AlreadyHeldError(f"lock {lock.name!r} is already held by this session; {advice}")
 
     def _abort(self, error: errors.DeadlockError) -> None:
         """Stop the leases that a deadlock victim has lost. The caller must hold the mutex."""

@@ -1,5 +1,7 @@
 """Jobs in a pool whose size an admin has stored (N16)."""
 
+import re
+
 import pytest
 from harness import TIMEOUT, background, eventually, token
 
@@ -62,6 +64,16 @@ def test_nested_block_learns_why_there_is_no_second_slot(server, client):
         resize(server, size=1)
         error = pytest.raises(lkactor.AlreadyHeldError, token, client, "pool", limit=8)
     error.match("; an admin has set the pool's size to 1$")
+
+
+def test_error_for_a_second_slot_names_both_cures(client, monkeypatch):
+    cures = ".*release the first slot, or give the nested work a pool of its own"
+    with client.lock("pool", limit=1):
+        pytest.raises(lkactor.AlreadyHeldError, token, client, "pool", limit=1).match("enclosing block" + cures)
+    with client.session() as session, session.lock("pool", limit=1):
+        pytest.raises(lkactor.AlreadyHeldError, token, session, "pool", limit=1).match("this session" + cures)
+        monkeypatch.setenv("LKACTOR_SESSIONS", session.id)
+        assert re.search("a parent" + cures, str(background(token, client, "pool", limit=1).exception(TIMEOUT)))
 
 
 def test_slot_can_exceed_the_limit_of_the_job(server, client):

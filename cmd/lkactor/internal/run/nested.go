@@ -60,9 +60,12 @@ func (f *lockFlags) findParents(ctx context.Context, c *client.Client) (parents,
 // nestedError returns the error for a request whose lock a parent holds.
 func nestedError(request lockRequest, heldShared bool) error {
 	advice := "Locks are not reentrant. Run the nested command directly: it is already under the lock."
-	if heldShared && !request.shared {
+	switch {
+	case heldShared && !request.shared:
 		advice = fmt.Sprintf("The parent shares the lock, and a shared lease cannot be upgraded. "+
 			"Give the parent %v.", request)
+	case heldShared && request.limit > 0:
+		advice = "Release the parent's slot first, or give the nested command a pool of its own."
 	}
 	return cli.Exitf(cli.ExitUsage, "%q is held by a parent 'lkactor run' or 'lkactor acquire', so waiting for it "+
 		"could deadlock\n%s", request.name, advice)

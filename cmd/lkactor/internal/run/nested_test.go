@@ -30,6 +30,7 @@ func (h *harness) refusingSession(id string, reason pb.Reason) *client.Client {
 func TestConflictWithAParentIsNoticedBeforeAnyWait(t *testing.T) {
 	const (
 		reentrant = "Locks are not reentrant"
+		pool      = "Release the parent's slot first, or give the nested command a pool of its own"
 		upgrade   = "cannot be upgraded. Give the parent --lock z"
 	)
 	for _, test := range []struct{ parent, child, advice string }{
@@ -37,8 +38,8 @@ func TestConflictWithAParentIsNoticedBeforeAnyWait(t *testing.T) {
 		{"--lock y --lock z", "--lock a --lock z", reentrant},
 		{"--lock z", "--shared-lock a --shared-lock z", reentrant},
 		{"--shared-lock y --lock z", "--lock a --shared-lock y --semaphore z=2", reentrant},
-		{"--semaphore z=1", "--semaphore z=1", reentrant},
-		{"--semaphore z=1", "--lock a --semaphore z=1", reentrant},
+		{"--semaphore z=1", "--semaphore z=1", pool},
+		{"--semaphore z=1", "--lock a --semaphore z=1", pool},
 		{"--shared-lock z", "--lock z", upgrade},
 		{"--shared-lock z", "--lock z --wait 0s", upgrade},
 		{"--shared-lock z", "--lock a --lock z", upgrade},
