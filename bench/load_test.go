@@ -130,6 +130,7 @@ type figures struct {
 // report reports f beside the figures of an ideal scheduler.
 func (f figures) report(b *testing.B, ideal figures) {
 	b.ReportMetric(0, "ns/op") // real time means nothing here
+	b.ReportMetric(f.Total.Seconds()/ideal.Total.Seconds(), "x-ideal")
 	for suffix, f := range map[string]figures{"": f, "-ideal": ideal} {
 		b.ReportMetric(f.Total.Seconds(), "total-s"+suffix)
 		b.ReportMetric(f.P99.Seconds(), "p99-wait-s"+suffix)

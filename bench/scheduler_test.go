@@ -90,3 +90,12 @@ func TestBurstKeepsThePoolBusyWhateverItsName(t *testing.T) {
 		})
 	}
 }
+
+func TestReportHasTheRatioToTheIdeal(t *testing.T) {
+	result := testing.Benchmark(func(b *testing.B) {
+		figures{Total: 3 * time.Minute}.report(b, figures{Total: 2 * time.Minute})
+	})
+	if got := result.Extra["x-ideal"]; got != 1.5 {
+		t.Errorf("x-ideal = %v, want 1.5", got)
+	}
+}
