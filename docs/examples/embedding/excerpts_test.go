@@ -2,14 +2,12 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
@@ -52,33 +50,6 @@ func countSessions(t *testing.T, c *client.Client) (open, holding int) {
 		}
 	}
 	return open, holding
-}
-
-func TestSchedulerLimitsJobsAndConnections(t *testing.T) {
-	locktest.Run(t, func(t *testing.T, env *locktest.Env) {
-		var working atomic.Int32
-		var tasks []job.Task
-		for i := range 2 * maxRunning {
-			task := export{name: "job", inputs: []string{"tables/in"}, output: fmt.Sprint("tables/", i)}.task()
-			task.Func = func(ctx context.Context, _ *client.Group) error {
-				working.Add(1)
-				<-ctx.Done()
-				return context.Cause(ctx)
-			}
-			tasks = append(tasks, task)
-		}
-		ctx, cancel := context.WithCancel(t.Context())
-		results := make(chan []*job.Done)
-		go func() { results <- runAll(ctx, env.System, env.Client, tasks) }()
-		time.Sleep(time.Minute)
-		if open, _ := countSessions(t, env.Client); open != maxRunning || working.Load() != 3 {
-			t.Errorf("%d jobs run and %d work, want %d and 3", open, working.Load(), maxRunning)
-		}
-		cancel()
-		if got := len(<-results); got != maxRunning {
-			t.Errorf("got %d results after the cancellation, want %d", got, maxRunning)
-		}
-	})
 }
 
 // The guide says that a waiting job occupies no slot of a pool, whatever its name.
@@ -186,65 +157,51 @@ func TestOneOfManyReadersRebuilds(t *testing.T) {
 			rebuilds.Add(1)
 			return context.Cause(ctx)
 		}
-		tasks := slices.Repeat([]job.Task{refreshTask("tables/a", isStale, rebuild)}, maxRunning)
+		tasks := slices.Repeat([]job.Task{refreshTask("tables/a", isStale, rebuild)}, 100)
 		wantSuccesses(t, runAll(watched(t), env.System, env.Client, tasks), len(tasks))
-		if reads.Load() != 2*maxRunning || rebuilds.Load() != 1 {
-			t.Errorf("got %d reads and %d rebuilds, want %d and 1", reads.Load(), rebuilds.Load(), 2*maxRunning)
+		if reads.Load() != 200 || rebuilds.Load() != 1 {
+			t.Errorf("got %d reads and %d rebuilds, want 200 and 1", reads.Load(), rebuilds.Load())
 		}
 	})
 }
 
-// A pipeline runs its tasks one after another, until one fails.
-type pipeline struct {
-	client *client.Client
-	tasks  []job.Task
-}
-
-func (p *pipeline) Receive(ctx actor.Context) {
-	switch msg := ctx.Message().(type) {
-	case *actor.Started:
-		p.startNext(ctx)
-	case *job.Done:
-		if msg.Err != nil {
-			fmt.Println(msg.Name, "failed:", msg.Err)
-			p.tasks = nil
-		}
-		p.startNext(ctx)
-	case *actor.Stopping, *actor.Restarting:
-		p.tasks = nil // an actor that is stopping must spawn nothing
-	}
-}
-
-func (p *pipeline) startNext(ctx actor.Context) {
-	if len(p.tasks) == 0 {
-		ctx.Stop(ctx.Self())
-		return
-	}
-	ctx.Spawn(actor.PropsFromProducer(job.Run(p.client, p.tasks[0])))
-	p.tasks = p.tasks[1:]
-}
-
-func TestPipelineRunsInOrderUntilFailure(t *testing.T) {
-	locktest.Run(t, func(t *testing.T, env *locktest.Env) {
-		var order []int
-		p := &pipeline{client: env.Client}
-		for i := range 10 {
-			run := func(context.Context, *client.Group) error {
-				order = append(order, i)
-				if i == 5 {
-					return errors.New("disk full")
+// The guide says that parents which fill a pool hang, and names two cures.
+func TestParentsThatFillAPool(t *testing.T) {
+	for name, test := range map[string]struct {
+		childPool    string
+		releaseFirst bool
+		finished     int32
+	}{
+		"same pool":     {"pool", false, 0},
+		"release first": {"pool", true, 12},
+		"another pool":  {"children", false, 12},
+	} {
+		t.Run(name, func(t *testing.T) {
+			locktest.Run(t, func(t *testing.T, env *locktest.Env) {
+				ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+				defer cancel()
+				var finished atomic.Int32
+				child := poolTask(test.childPool, func(context.Context, *client.Group) error {
+					finished.Add(1)
+					return nil
+				})
+				parent := poolTask("pool", func(workCtx context.Context, g *client.Group) error {
+					time.Sleep(time.Second) // so that the parents fill the pool
+					if test.releaseFirst {
+						if err := g.Lease("pool").Release(workCtx); err != nil {
+							return err
+						}
+					}
+					runAll(ctx, env.System, env.Client, slices.Repeat([]job.Task{child}, 4))
+					return nil
+				})
+				runAll(ctx, env.System, env.Client, slices.Repeat([]job.Task{parent}, 3))
+				if finished.Load() != test.finished {
+					t.Errorf("%d children finished, want %d", finished.Load(), test.finished)
 				}
-				return nil
-			}
-			p.tasks = append(p.tasks, job.Task{Name: "step", Locks: []client.Claim{client.Lock("L")}, Func: run})
-		}
-		env.System.Root.Spawn(actor.PropsFromProducer(func() actor.Actor { return p }))
-		time.Sleep(time.Minute)
-		synctest.Wait()
-		if want := []int{0, 1, 2, 3, 4, 5}; !slices.Equal(order, want) {
-			t.Errorf("order = %v, want %v", order, want)
-		}
-	})
+			})
+		})
+	}
 }
 
 // nextToken starts an engine on a directory, and returns the token of its first lease.

@@ -3,9 +3,13 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"math/rand/v2"
+	"os"
+	"os/signal"
+	"syscall"
 	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
@@ -15,7 +19,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/job"
 )
 
-const maxRunning = 100 // generous, because it includes the jobs that wait for a lock
+const gracePeriod = 20 * time.Second // how long running jobs may take to finish during a shutdown
 
 // An export reads some tables and writes another, over one connection.
 type export struct {
@@ -36,55 +40,67 @@ func (e export) task() job.Task {
 func (e export) run(ctx context.Context, g *client.Group) error {
 	fmt.Println(e.name, "writes", e.output, "with token", g.Lease(e.output).Token())
 	select {
-	case <-time.After(10 * time.Millisecond):
+	case <-time.After(300 * time.Millisecond):
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 }
 
-// A scheduler runs maxRunning tasks at a time, and stops when all have ended.
+// A scheduler spawns a job for each task, and stops when all have ended.
 type scheduler struct {
 	client  *client.Client
-	pending []job.Task
-	running map[*actor.PID]job.Task // by PID, because names need not be unique
+	tasks   []job.Task
+	waitCtx context.Context         // once it is done, waiting jobs never start
+	drain   context.CancelFunc      // cancels waitCtx
+	jobs    map[*actor.PID]job.Task // those that have not ended
 	results []*job.Done
 	stopped chan struct{}
+}
+
+// newScheduler returns a scheduler that drains when ctx is done.
+func newScheduler(ctx context.Context, c *client.Client, tasks []job.Task) *scheduler {
+	s := &scheduler{client: c, tasks: tasks, jobs: map[*actor.PID]job.Task{}, stopped: make(chan struct{})}
+	s.waitCtx, s.drain = context.WithCancel(ctx)
+	return s
 }
 
 func (s *scheduler) Receive(ctx actor.Context) {
 	switch msg := ctx.Message().(type) {
 	case *actor.Started:
-		s.startJobs(ctx)
+		for _, task := range s.tasks {
+			s.spawn(ctx, task)
+		}
+		s.tasks = nil // a restart must not spawn them again
 	case *job.Done:
-		delete(s.running, msg.PID)
+		delete(s.jobs, msg.PID)
 		s.results = append(s.results, msg)
-		s.startJobs(ctx)
 	case *actor.Stopping, *actor.Restarting:
-		s.pending = nil // an actor that is stopping must spawn nothing
+		s.drain() // or waiting jobs would start with the locks of the stopped ones
 	case *actor.Stopped:
 		close(s.stopped)
+		return
 	}
-}
-
-func (s *scheduler) startJobs(ctx actor.Context) {
-	for len(s.running) < maxRunning && len(s.pending) > 0 {
-		pid := ctx.Spawn(actor.PropsFromProducer(job.Run(s.client, s.pending[0])))
-		s.running[pid] = s.pending[0]
-		s.pending = s.pending[1:]
-	}
-	if len(s.running) == 0 {
+	if len(s.jobs) == 0 {
 		ctx.Stop(ctx.Self())
 	}
 }
 
-// runAll returns the results in the order in which the jobs ended. Canceling ctx stops the jobs.
+func (s *scheduler) spawn(ctx actor.Context, task job.Task) {
+	task.WaitContext = s.waitCtx
+	pid := ctx.Spawn(actor.PropsFromProducer(job.Run(s.client, task)))
+	s.jobs[pid] = task
+}
+
+// runAll returns the results in the order in which the jobs ended. When ctx is done, it drains the
+// scheduler, and after gracePeriod it interrupts the jobs that are still running.
 func runAll(ctx context.Context, system *actor.ActorSystem, c *client.Client, tasks []job.Task) []*job.Done {
-	s := &scheduler{client: c, pending: tasks, running: map[*actor.PID]job.Task{}, stopped: make(chan struct{})}
+	s := newScheduler(ctx, c, tasks)
 	noRestarts := actor.WithSupervisor(actor.NewOneForOneStrategy(0, 0, actor.DefaultDecider))
 	pid := system.Root.Spawn(actor.PropsFromProducer(func() actor.Actor { return s }, noRestarts))
-	unregister := context.AfterFunc(ctx, func() { system.Root.Stop(pid) })
-	defer unregister()
+	<-s.waitCtx.Done() // ctx is done, or the scheduler is stopping
+	stop := time.AfterFunc(gracePeriod, func() { system.Root.Stop(pid) })
+	defer stop.Stop()
 	<-s.stopped
 	return s.results
 }
@@ -98,7 +114,8 @@ func randomExport(i int) export {
 }
 
 func main() {
-	ctx := context.Background()
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
+	defer stop()
 	system := actor.NewActorSystem()
 	// With this floor, tokens keep increasing when the program is restarted.
 	engine, err := actors.Start(system, actors.Config{TokenFloor: actors.AutoTokenFloor})
@@ -110,13 +127,18 @@ func main() {
 		tasks = append(tasks, randomExport(i).task())
 	}
 	for _, done := range runAll(ctx, system, engine.Client(), tasks) {
-		if done.Err != nil {
-			fmt.Println(done.Name, "failed:", done.Err)
-		} else {
+		switch {
+		case done.Err == nil:
 			fmt.Println(done.Name, "finished")
+		case !done.Started:
+			fmt.Println(done.Name, "never ran:", done.Err)
+		case errors.Is(done.Err, context.Canceled):
+			fmt.Println(done.Name, "was interrupted")
+		default:
+			fmt.Println(done.Name, "failed:", done.Err)
 		}
 	}
-	if err := engine.Stop(ctx); err != nil {
+	if err := engine.Stop(context.Background()); err != nil {
 		log.Fatal(err)
 	}
 }

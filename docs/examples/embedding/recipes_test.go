@@ -1,0 +1,127 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/asynkron/protoactor-go/actor"
+
+	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/durable"
+	"github.com/leasekeeper/lkactor/actors/job"
+	"github.com/leasekeeper/lkactor/actors/locktest"
+)
+
+var errDiskFull = errors.New("disk full")
+
+func TestRetrier(t *testing.T) {
+	for name, test := range map[string]struct {
+		err      error
+		failures int
+		drain    time.Duration
+		attempts string // when they began
+		took     time.Duration
+	}{
+		"succeeds": {errDiskFull, 2, time.Hour, "[0s 1s 3s]", 3 * time.Second},
+		"gives up": {errDiskFull, 9, time.Hour, "[0s 1s 3s 7s 15s]", 15 * time.Second},
+		"drains":   {errDiskFull, 9, 5 * time.Second, "[0s 1s 3s]", 5 * time.Second},
+		"revoked":  {client.ErrRevoked, 9, time.Hour, "[0s]", 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			locktest.Run(t, func(t *testing.T, env *locktest.Env) {
+				began := time.Now()
+				var attempts []time.Duration
+				task := poolTask("pool", func(context.Context, *client.Group) error {
+					attempts = append(attempts, time.Since(began))
+					if len(attempts) <= test.failures {
+						return test.err
+					}
+					return nil
+				})
+				s := newScheduler(after(t, test.drain), env.Client, []job.Task{task})
+				spawn(env.System, newRetrier(s))
+				<-s.stopped
+				if fmt.Sprint(attempts) != test.attempts || time.Since(began) != test.took {
+					t.Errorf("got attempts at %v and the end at %v, want %s and %v",
+						attempts, time.Since(began), test.attempts, test.took)
+				}
+				succeeded := s.results[len(s.results)-1].Err == nil
+				if len(s.results) != len(attempts) || succeeded != (len(attempts) > test.failures) {
+					t.Errorf("got %d results, of which the last succeeded: %v", len(s.results), succeeded)
+				}
+			})
+		})
+	}
+}
+
+func TestRetrierDoesNotRepeatAJobThatNeverBegan(t *testing.T) {
+	locktest.Run(t, func(t *testing.T, env *locktest.Env) {
+		s := newScheduler(t.Context(), env.Client, []job.Task{poolTask("", sleep(0))})
+		spawn(env.System, newRetrier(s))
+		<-s.stopped
+		wantTally(t, s.results, tally{neverRan: 1})
+	})
+}
+
+// runDiamond starts an engine on dir, and runs a DAG in which the named step fails. It returns the
+// steps whose work was called.
+func runDiamond(t *testing.T, dir, runID, failing string) (ran []string) {
+	journal, err := durable.Open(dir, durable.Config{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer journal.Close()
+	system := actor.NewActorSystem()
+	engine, err := actors.Start(system, actors.Config{Journal: journal})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer engine.Stop(context.Background())
+
+	calls := make(chan string, 4)
+	task := func(name string) job.Task {
+		return job.Task{Name: name, Func: func(context.Context, *client.Group) error {
+			calls <- name
+			if name == failing {
+				return errDiskFull
+			}
+			return nil
+		}}
+	}
+	steps := []step{
+		{task("merge"), []string{"left", "right"}},
+		{task("left"), []string{"load"}},
+		{task("right"), []string{"load"}},
+		{task("load"), nil},
+	}
+	s := newScheduler(t.Context(), engine.Client(), nil)
+	spawn(system, newDAG(s, runID, steps))
+	<-s.stopped
+	close(calls)
+	for name := range calls {
+		ran = append(ran, name)
+	}
+	return ran
+}
+
+func TestDAGResumesAfterARestart(t *testing.T) {
+	dir := t.TempDir()
+	for _, test := range []struct {
+		runID, failing string
+		want           []string // any of these orders
+	}{
+		{"monday", "right", []string{"[load left right]", "[load right left]"}},
+		{"monday", "", []string{"[right merge]"}},
+		{"monday", "", []string{"[]"}},
+		{"tuesday", "", []string{"[load left right merge]", "[load right left merge]"}},
+	} {
+		if got := fmt.Sprint(runDiamond(t, dir, test.runID, test.failing)); !slices.Contains(test.want, got) {
+			t.Errorf("%s ran %s, want %s", test.runID, got, test.want[0])
+		}
+	}
+}
