@@ -13,9 +13,9 @@ type Job struct {
 	Name string
 
 	// Locks are granted together before the work begins, each with its own options; see [Lock].
-	// Jobs that declare all their locks here cannot deadlock with each other, unless the work of one
-	// waits for another. The job waits in the queue of one busy lock at a time. It holds none of its
-	// locks meanwhile, unless it has changed queues 16 times or one of the locks has [NoWait],
+	// Jobs that declare all their locks here cannot deadlock with each other, unless one job's work
+	// waits for another job. The job waits in the queue of one busy lock at a time. It holds none of
+	// its locks meanwhile, unless it has changed queues 16 times or one of the locks has [NoWait],
 	// [MaxQueue] or [Latest]. Identical claims count once, and different claims on one lock are
 	// [ErrInvalidArgument].
 	Locks []Claim
@@ -27,8 +27,10 @@ type Job struct {
 
 	// WaitContext, if not nil, limits only the wait. Once it is done, a job whose work has not begun
 	// ends with the context's error and cause, and leaves no session, lease or minimum hold behind.
-	// It has no effect after the work has begun, even if the work is repeated. To drain a scheduler,
-	// give all its jobs the same WaitContext and cancel it.
+	// If the job is just opening its session, it waits up to 2 s for the response in order to close
+	// it. WaitContext has no effect after the work has begun, even if the work is repeated.
+	//
+	// To drain a scheduler, give all its jobs the same WaitContext and cancel it.
 	WaitContext context.Context
 
 	// TTL is how long the locks stay held if this process dies or stalls, from 100 ms to 24 h. The
@@ -107,8 +109,8 @@ type Result struct {
 // until the work begins. The work's context still has the caller's span.
 //
 // Each call has its own session, so the service cannot detect a deadlock between nested calls. Name
-// all locks in one job instead, or use [Group.Acquire]. In particular, jobs that fill a pool hang if
-// each waits for a job that needs the same pool. Release the slot before you wait, or give the
+// all locks in one job instead, or use [Group.Acquire]. In particular, jobs that fill a pool hang
+// if each waits for a job that needs the same pool. Release the slot before you wait, or give the
 // nested jobs a pool of their own.
 func (c *Client) Run(ctx context.Context, job Job, work func(context.Context, *Group) error) (Result, error) {
 	r, err := newRunner(ctx, c, job, work)
@@ -119,10 +121,9 @@ func (c *Client) Run(ctx context.Context, job Job, work func(context.Context, *G
 	return r.result, err
 }
 
-// Backlog returns how many jobs are waiting in this process instead of in the service, because many
-// older jobs are queued for their locks or because a quota is full. The service does not know these
-// jobs, so its lists and metrics leave them out. All clients of one embedded engine share a backlog,
-// and return the same number.
+// Backlog returns how many jobs the client is holding back, for example because their locks have
+// long queues or a quota is full. The service does not know these jobs, so its lists and metrics
+// leave them out. All clients of one embedded engine share a backlog, and return the same number.
 func (c *Client) Backlog() int { return c.backlog.Len() }
 
 // WithLock is shorthand for [Client.Run] with one lock. It calls work at most once. ctx limits the

@@ -101,9 +101,9 @@ func (t *Task) validate() error {
 // message, unless the job is stopped while its parent is blocked for over a second. To keep that
 // order, the job sends an [actor.Touch] after Done, which the parent can ignore.
 //
-// A parent that is stopping or restarting still receives Done, and must not spawn jobs then,
-// because it has to wait for them. A job that a stopping parent spawns is canceled, but its work
-// may have begun by then, unless its WaitContext is done.
+// A parent that is stopping or restarting still receives Done, if it does so within that second. It
+// has to wait for any job that it spawns then. Such a job is canceled, but its work may begin
+// first, unless its WaitContext is done.
 type Done struct {
 	// PID identifies the job. It is the one that Spawn has returned.
 	PID *actor.PID

@@ -104,13 +104,13 @@ func (w *worker) run(ctx context.Context) {
 
 // workAndRecover does the work, and turns a panic into an error that ends the job.
 func (w *worker) workAndRecover(ctx context.Context, g *client.Group) (err error) {
-	// Run checks only the worker's context, which a cancellation of the task's may not have reached.
+	// Run checks only ctx, and a cancellation of the task's Context may not have reached ctx yet.
 	if err := timing.ContextError(w.task.Context); err != nil {
 		_ = g.Abandon(ctx) // closing the session finishes the releases
 		return err
 	}
 
-	// Run replaces this result, except after runtime.Goexit, when it never returns.
+	// Run's result replaces Attempts, except after runtime.Goexit, when Run never returns.
 	w.result.Started = true
 	w.result.Attempts++
 	defer func() {

@@ -65,7 +65,7 @@ func nestedError(request lockRequest, heldShared bool) error {
 		advice = fmt.Sprintf("The parent shares the lock, and a shared lease cannot be upgraded. "+
 			"Give the parent %v.", request)
 	case heldShared && request.limit > 0:
-		advice = "Release the parent's slot first, or give the nested command a pool of its own."
+		advice = "Give the nested command a pool of its own, or start it after the parent has released its slot."
 	}
 	return cli.Exitf(cli.ExitUsage, "%q is held by a parent 'lkactor run' or 'lkactor acquire', so waiting for it "+
 		"could deadlock\n%s", request.name, advice)

@@ -30,7 +30,7 @@ func (h *harness) refusingSession(id string, reason pb.Reason) *client.Client {
 func TestConflictWithAParentIsNoticedBeforeAnyWait(t *testing.T) {
 	const (
 		reentrant = "Locks are not reentrant"
-		pool      = "Release the parent's slot first, or give the nested command a pool of its own"
+		pool      = "Give the nested command a pool of its own, or start it after the parent has released its slot"
 		upgrade   = "cannot be upgraded. Give the parent --lock z"
 	)
 	for _, test := range []struct{ parent, child, advice string }{
