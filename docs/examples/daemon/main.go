@@ -87,6 +87,7 @@ func run(ctx context.Context, system *actor.ActorSystem, dir string) (err error)
 	labels := map[string]string{"run": runID}
 
 	s := &scheduler{client: c, labels: labels, stopped: make(chan struct{})}
+	s.waitCtx, s.drain = context.WithCancel(ctx)
 	pid := system.Root.Spawn(actor.PropsFromProducer(func() actor.Actor { return s }))
 	select {
 	case <-ctx.Done():
@@ -100,10 +101,11 @@ func run(ctx context.Context, system *actor.ActorSystem, dir string) (err error)
 
 // A scheduler runs a job that hangs with a lock, and then a job that waits for that lock.
 type scheduler struct {
-	client   *client.Client
-	labels   map[string]string
-	stopping bool
-	stopped  chan struct{}
+	client  *client.Client
+	labels  map[string]string
+	waitCtx context.Context
+	drain   context.CancelFunc
+	stopped chan struct{}
 }
 
 // loading tells the scheduler that the first job holds its lock.
@@ -130,7 +132,7 @@ func (s *scheduler) Receive(ctx actor.Context) {
 			fmt.Println(msg.Name, "finished")
 		}
 	case *actor.Stopping:
-		s.stopping = true
+		s.drain() // otherwise report could start with the lock of load
 	case *actor.Stopped:
 		close(s.stopped)
 	}
@@ -139,9 +141,7 @@ func (s *scheduler) Receive(ctx actor.Context) {
 func (s *scheduler) spawn(
 	ctx actor.Context, name string, lock client.Claim, work func(context.Context, *client.Group) error,
 ) {
-	if s.stopping {
-		return
-	}
 	task := job.Task{Name: name, Locks: []client.Claim{lock}, TTL: *ttl, Metadata: s.labels, Func: work}
+	task.WaitContext = s.waitCtx
 	ctx.Spawn(actor.PropsFromProducer(job.Run(s.client, task)))
 }

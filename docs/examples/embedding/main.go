@@ -53,10 +53,13 @@ type scheduler struct {
 	tasks   []job.Task
 	waitCtx context.Context         // once it is done, waiting jobs never start
 	drain   context.CancelFunc      // cancels waitCtx
-	jobs    map[*actor.PID]job.Task // those that have not ended
+	jobs    map[*actor.PID]job.Task // the jobs that have not ended
 	results []*job.Done
 	stopped chan struct{}
 }
+
+// interrupt tells a scheduler to stop its jobs. The scheduler stays alive to receive their results.
+type interrupt struct{}
 
 // newScheduler returns a scheduler that drains when ctx is done.
 func newScheduler(ctx context.Context, c *client.Client, tasks []job.Task) *scheduler {
@@ -75,8 +78,12 @@ func (s *scheduler) Receive(ctx actor.Context) {
 	case *job.Done:
 		delete(s.jobs, msg.PID)
 		s.results = append(s.results, msg)
+	case interrupt:
+		for pid := range s.jobs {
+			ctx.Stop(pid)
+		}
 	case *actor.Stopping, *actor.Restarting:
-		s.drain() // or waiting jobs would start with the locks of the stopped ones
+		s.drain() // otherwise a waiting job could start with a stopped job's locks
 	case *actor.Stopped:
 		close(s.stopped)
 		return
@@ -86,10 +93,11 @@ func (s *scheduler) Receive(ctx actor.Context) {
 	}
 }
 
-func (s *scheduler) spawn(ctx actor.Context, task job.Task) {
+func (s *scheduler) spawn(ctx actor.Context, task job.Task) *actor.PID {
 	task.WaitContext = s.waitCtx
 	pid := ctx.Spawn(actor.PropsFromProducer(job.Run(s.client, task)))
 	s.jobs[pid] = task
+	return pid
 }
 
 // runAll returns the results in the order in which the jobs ended. When ctx is done, it drains the
@@ -99,8 +107,8 @@ func runAll(ctx context.Context, system *actor.ActorSystem, c *client.Client, ta
 	noRestarts := actor.WithSupervisor(actor.NewOneForOneStrategy(0, 0, actor.DefaultDecider))
 	pid := system.Root.Spawn(actor.PropsFromProducer(func() actor.Actor { return s }, noRestarts))
 	<-s.waitCtx.Done() // ctx is done, or the scheduler is stopping
-	stop := time.AfterFunc(gracePeriod, func() { system.Root.Stop(pid) })
-	defer stop.Stop()
+	timer := time.AfterFunc(gracePeriod, func() { system.Root.Send(pid, interrupt{}) })
+	defer timer.Stop()
 	<-s.stopped
 	return s.results
 }

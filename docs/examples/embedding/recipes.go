@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -12,18 +13,18 @@ import (
 	"github.com/leasekeeper/lkactor/actors/job"
 )
 
-// This file has two extensions of the scheduler in main.go. Each embeds the scheduler, and so drains
-// and stops like it. To use one, let the producer in runAll return it instead of s.
-
-// A retrier repeats failed work after 1, 2, 4 and 8 seconds. Each attempt has its own result.
+// A retrier is a scheduler that repeats failed work after 1, 2, 4 and 8 seconds. Each attempt has
+// its own result.
 type retrier struct {
 	*scheduler
-	retries map[string]int // by task name
+	retries map[*actor.PID]int // how many attempts came before each job
 }
 
 const maxRetries = 4
 
-func newRetrier(s *scheduler) *retrier { return &retrier{scheduler: s, retries: map[string]int{}} }
+func newRetrier(s *scheduler) *retrier {
+	return &retrier{scheduler: s, retries: map[*actor.PID]int{}}
+}
 
 // backoffOver tells a retrier to replace a job that has failed.
 type backoffOver struct{ failed *actor.PID }
@@ -32,14 +33,15 @@ func (r *retrier) Receive(ctx actor.Context) {
 	switch msg := ctx.Message().(type) {
 	case *job.Done:
 		failed := msg.Started && msg.Err != nil && !errors.Is(msg.Err, client.ErrRevoked)
-		if failed && r.retries[msg.Name] < maxRetries {
+		if failed && r.retries[msg.PID] < maxRetries && r.waitCtx.Err() == nil {
 			r.results = append(r.results, msg)
-			r.backOff(ctx, msg)
+			r.backOff(ctx, msg.PID)
 			return // the job stays in r.jobs, which keeps the scheduler running
 		}
 	case backoffOver:
 		if r.waitCtx.Err() == nil {
-			r.spawn(ctx, r.jobs[msg.failed])
+			pid := r.spawn(ctx, r.jobs[msg.failed])
+			r.retries[pid] = r.retries[msg.failed] + 1
 		}
 		delete(r.jobs, msg.failed)
 	}
@@ -47,33 +49,32 @@ func (r *retrier) Receive(ctx actor.Context) {
 }
 
 // backOff sends backoffOver after a pause, or as soon as the scheduler drains.
-func (r *retrier) backOff(ctx actor.Context, failure *job.Done) {
-	pause, cancel := context.WithTimeout(r.waitCtx, time.Second<<r.retries[failure.Name])
-	r.retries[failure.Name]++
+func (r *retrier) backOff(ctx actor.Context, failed *actor.PID) {
+	pause, cancel := context.WithTimeout(r.waitCtx, time.Second<<r.retries[failed])
 	root, self := ctx.ActorSystem().Root, ctx.Self()
 	context.AfterFunc(pause, func() {
 		cancel()
-		root.Send(self, backoffOver{failure.PID})
+		root.Send(self, backoffOver{failed})
 	})
 }
 
-// A step is a task of a DAG.
-type step struct {
-	task  job.Task // its name must be unique, and the same in every run
-	after []string // the names of the tasks that must succeed first
-}
-
-// A dag runs each step after its dependencies. If it is started again with the same run ID, it skips
-// the steps that have succeeded. A step whose dependency fails stays in blocked, and has no result.
+// A dag is a scheduler that runs each task after its dependencies. If it is started again with the
+// same run ID, it skips the tasks that have succeeded. It scans all blocked tasks whenever a job
+// ends, which suits a few thousand tasks.
 type dag struct {
 	*scheduler
 	runID     string
-	blocked   []step // waiting for a dependency
+	after     map[string][]string // the names of each task's dependencies
+	blocked   []job.Task
 	succeeded map[string]bool
 }
 
-func newDAG(s *scheduler, runID string, steps []step) *dag {
-	return &dag{scheduler: s, runID: runID, blocked: steps, succeeded: map[string]bool{}}
+// newDAG takes over the tasks of s. Their names must be unique among all DAGs and the same in every
+// run, and their locks must not have Once.
+func newDAG(s *scheduler, runID string, after map[string][]string) *dag {
+	blocked := slices.Clone(s.tasks)
+	s.tasks = nil
+	return &dag{scheduler: s, runID: runID, after: after, blocked: blocked, succeeded: map[string]bool{}}
 }
 
 func (d *dag) Receive(ctx actor.Context) {
@@ -81,22 +82,28 @@ func (d *dag) Receive(ctx actor.Context) {
 	case *actor.Started:
 		d.spawnReady(ctx)
 	case *job.Done:
-		d.succeeded[msg.Name] = msg.Err == nil // also if the step was skipped
+		d.succeeded[msg.Name] = msg.Err == nil // also if the task was skipped
 		d.spawnReady(ctx)
+	case *actor.Stopped:
+		for _, task := range d.blocked {
+			err := fmt.Errorf("its dependencies %q did not all succeed", d.after[task.Name])
+			d.results = append(d.results, &job.Done{Name: task.Name, Err: err})
+		}
 	}
 	d.scheduler.Receive(ctx)
 }
 
 func (d *dag) spawnReady(ctx actor.Context) {
-	var blocked []step
-	for _, s := range d.blocked {
-		if slices.ContainsFunc(s.after, func(name string) bool { return !d.succeeded[name] }) {
-			blocked = append(blocked, s)
+	isMissing := func(name string) bool { return !d.succeeded[name] }
+	blocked := d.blocked[:0]
+	for _, task := range d.blocked {
+		if slices.ContainsFunc(d.after[task.Name], isMissing) {
+			blocked = append(blocked, task)
 			continue
 		}
-		once := client.Lock("steps/"+s.task.Name, client.Once(d.runID))
-		s.task.Locks = append(slices.Clip(s.task.Locks), once)
-		d.spawn(ctx, s.task)
+		once := client.Lock("tasks/"+task.Name, client.Once(d.runID))
+		task.Locks = append(slices.Clip(task.Locks), once)
+		d.spawn(ctx, task)
 	}
 	d.blocked = blocked
 }

@@ -68,8 +68,33 @@ func TestRetrierDoesNotRepeatAJobThatNeverBegan(t *testing.T) {
 	})
 }
 
-// runDiamond starts an engine on dir, and runs a DAG in which the named step fails. It returns the
-// steps whose work was called.
+func TestRetrierCountsTasksWithOneNameSeparately(t *testing.T) {
+	locktest.Run(t, func(t *testing.T, env *locktest.Env) {
+		task := poolTask("pool", func(context.Context, *client.Group) error { return errDiskFull })
+		s := newScheduler(t.Context(), env.Client, []job.Task{task, task})
+		spawn(env.System, newRetrier(s))
+		<-s.stopped
+		if len(s.results) != 10 {
+			t.Errorf("got %d attempts, want 10", len(s.results))
+		}
+	})
+}
+
+func TestDrainedDAGReportsEveryTask(t *testing.T) {
+	locktest.Run(t, func(t *testing.T, env *locktest.Env) {
+		var tasks []job.Task
+		for _, name := range []string{"a", "b", "c"} {
+			tasks = append(tasks, job.Task{Name: name, Func: sleep(time.Minute)})
+		}
+		s := newScheduler(after(t, time.Second), env.Client, tasks)
+		spawn(env.System, newDAG(s, "monday", map[string][]string{"b": {"a"}, "c": {"b"}}))
+		<-s.stopped
+		wantTally(t, s.results, tally{finished: 1, neverRan: 2})
+	})
+}
+
+// runDiamond starts an engine on dir, and runs a DAG in which the named task fails. It returns the
+// tasks whose work was called.
 func runDiamond(t *testing.T, dir, runID, failing string) (ran []string) {
 	journal, err := durable.Open(dir, durable.Config{})
 	if err != nil {
@@ -93,14 +118,8 @@ func runDiamond(t *testing.T, dir, runID, failing string) (ran []string) {
 			return nil
 		}}
 	}
-	steps := []step{
-		{task("merge"), []string{"left", "right"}},
-		{task("left"), []string{"load"}},
-		{task("right"), []string{"load"}},
-		{task("load"), nil},
-	}
-	s := newScheduler(t.Context(), engine.Client(), nil)
-	spawn(system, newDAG(s, runID, steps))
+	s := newScheduler(t.Context(), engine.Client(), []job.Task{task("merge"), task("left"), task("right"), task("load")})
+	spawn(system, newDAG(s, runID, map[string][]string{"merge": {"left", "right"}, "left": {"load"}, "right": {"load"}}))
 	<-s.stopped
 	close(calls)
 	for name := range calls {

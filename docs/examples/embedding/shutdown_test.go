@@ -90,6 +90,23 @@ func TestDrain(t *testing.T) {
 	}
 }
 
+// A parent that is stopped would lose the results that it has not handled within a second.
+func TestSlowSchedulerReceivesAllResults(t *testing.T) {
+	locktest.Run(t, func(t *testing.T, env *locktest.Env) {
+		s := newScheduler(after(t, time.Second), env.Client, slices.Repeat([]job.Task{poolTask("pool", sleep(time.Hour))}, 100))
+		pid := spawn(env.System, actor.ReceiveFunc(func(ctx actor.Context) {
+			if _, ok := ctx.Message().(*job.Done); ok {
+				time.Sleep(time.Second)
+			}
+			s.Receive(ctx)
+		}))
+		time.Sleep(2 * time.Second)
+		env.System.Root.Send(pid, interrupt{})
+		<-s.stopped
+		wantTally(t, s.results, tally{interrupted: 3, neverRan: 97})
+	})
+}
+
 // This test uses the real clock, because it is about the race between a stopped job's release and
 // the stop of the next job.
 func TestShutdownStartsNoWaitingJob(t *testing.T) {

@@ -25,6 +25,7 @@ const maxRunning = 8
 // A scheduler runs each task as a child actor, and stops when all have ended.
 type scheduler struct {
 	client  *client.Client
+	waitCtx context.Context // done before the scheduler is stopped
 	ttl     time.Duration
 	pending []job.Task
 	running int
@@ -50,6 +51,7 @@ func (s *scheduler) startJobs(ctx actor.Context) {
 	for s.running < maxRunning && len(s.pending) > 0 {
 		task := s.pending[0]
 		task.TTL = s.ttl
+		task.WaitContext = s.waitCtx
 		ctx.Spawn(actor.PropsFromProducer(job.Run(s.client, task)))
 		s.pending = s.pending[1:]
 		s.running++
@@ -72,7 +74,7 @@ func report(done *job.Done) {
 func schedule(
 	ctx context.Context, system *actor.ActorSystem, c *client.Client, ttl time.Duration, tasks []job.Task,
 ) error {
-	s := &scheduler{client: c, ttl: ttl, pending: tasks, stopped: make(chan struct{})}
+	s := &scheduler{client: c, waitCtx: ctx, ttl: ttl, pending: tasks, stopped: make(chan struct{})}
 	supervisor := actor.NewOneForOneStrategy(maxRestarts, restartWindow, actor.DefaultDecider)
 	props := actor.PropsFromProducer(func() actor.Actor { return s }, actor.WithSupervisor(supervisor))
 	pid := system.Root.Spawn(props)
