@@ -377,6 +377,28 @@ func TestN11_LeaderRefusesTheNameOfASlot(t *testing.T) {
 	})
 }
 
+func TestN15_LeaderRefusesOnceOnTwoLocks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		old := machinetest.NewFleet(t)
+		old.Request(&pb.AcquireRequest{SessionId: "old", Locks: []*pb.Claim{{Lock: "a", Once: "v"}, {Lock: "b", Once: "v"}}})
+		h := newHarness(t, Config{}, false)
+		h.restore(old.Machine)
+		h.lead()
+		const both = "locks:{lock:'a' once:'v'} locks:{lock:'b' once:'v'}"
+		if resp := h.call("- acquire session_id:'old' seq:1 %s", both); len(resp.GetAcquire().GetLeases()) != 2 {
+			t.Errorf("the retry of a set from an older log got %v", resp)
+		}
+
+		h.call("new open_session")
+		if err := h.call("new acquire seq:1 %s", both).GetError(); err.GetReason() != pb.Reason_REASON_INVALID_ARGUMENT {
+			t.Errorf("got error %v, want an invalid argument", err)
+		}
+		if resp := h.call("new acquire seq:1 locks:{lock:'c'} locks:{lock:'d' once:'v'}"); resp.GetError() != nil {
+			t.Errorf("a set with once on one lock got %v", resp)
+		}
+	})
+}
+
 func TestA3_VictimGetsItsOwnCycleOrNone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const victims = 6

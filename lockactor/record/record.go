@@ -51,9 +51,22 @@ func CheckValue(value string) error {
 	return nil
 }
 
-// ParseValues returns the values in a list, oldest first. It ignores empty lines.
+// lastLines returns the last 1,000 lines of list, which are the only ones that count. A direct write
+// can store 65,000 empty lines, and every turn of a set would otherwise examine them all.
+func lastLines(list string) string {
+	if strings.Count(list, "\n") < maxValues { // much faster than the loop
+		return list
+	}
+	start := len(list)
+	for range maxValues {
+		start = strings.LastIndexByte(list[:start], '\n')
+	}
+	return list[start+1:]
+}
+
+// ParseValues returns the values in the last 1,000 lines of list, oldest first. It omits empty lines.
 func ParseValues(list string) []string {
-	return strings.FieldsFunc(list, func(r rune) bool { return r == '\n' })
+	return strings.FieldsFunc(lastLines(list), func(r rune) bool { return r == '\n' })
 }
 
 // FormatValues returns the list of the last 1,000 of the given values.
@@ -61,9 +74,9 @@ func FormatValues(values []string) string {
 	return strings.Join(values[max(0, len(values)-maxValues):], "\n")
 }
 
-// HasValue reports whether list contains value, which must not be empty.
+// HasValue reports whether value, which must not be empty, is among the last 1,000 lines of list.
 func HasValue(list, value string) bool {
-	for line := range strings.SplitSeq(list, "\n") {
+	for line := range strings.SplitSeq(lastLines(list), "\n") {
 		if line == value {
 			return true
 		}

@@ -50,6 +50,20 @@ func TestAppendValueDropsEmptyLines(t *testing.T) {
 	}
 }
 
+func TestN14_OnlyTheLastLinesCount(t *testing.T) {
+	for lines, counts := range map[int]bool{maxValues - 1: true, maxValues: true, maxValues + 1: false, 60_000: false} {
+		for _, older := range []string{"", "older\n"} {
+			list := older + "v" + strings.Repeat("\n", lines-1)
+			if got := HasValue(list, "v"); got != counts {
+				t.Errorf("HasValue = %t for line %d from the end", got, lines)
+			}
+			if got := HasValue(AppendValue(list, "x"), "v"); got != counts {
+				t.Errorf("AppendValue keeps line %d from the end: %t", lines, got)
+			}
+		}
+	}
+}
+
 func TestFullListFitsInAStoredValue(t *testing.T) {
 	var values []string
 	for i := range 2 * maxValues {

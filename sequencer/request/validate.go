@@ -142,12 +142,30 @@ func checkOnceValue(value string) *pb.Error {
 	return nil
 }
 
-// CheckNotSlotScope returns a REASON_INVALID_ARGUMENT error if a lock's name looks like the fencing
-// scope of a semaphore's slot, NAME#SLOT (N11). The two would share a scope with unrelated tokens.
-//
-// It is not part of [Validate], because only the leader checks it, before logging a new acquire. A
-// log that has such a lock stays valid, and its holder can still renew and release it.
-func CheckNotSlotScope(lock string) *pb.Error {
+// CheckNewAcquire returns a REASON_INVALID_ARGUMENT error if r, which may be nil, must not be logged
+// although [Validate] accepts it. Only the leader makes these checks, so an older log that has such
+// a request stays valid, and its session can still renew and release its leases.
+func CheckNewAcquire(r *pb.AcquireRequest) *pb.Error {
+	withOnce := ""
+	for claim := range Claims(r) {
+		if err := checkNotSlotScope(claim.GetLock()); err != nil {
+			return err
+		}
+		if claim.GetOnce() == "" {
+			continue
+		}
+		// Every turn of a set reads the record of each lock that has once (N15).
+		if withOnce != "" {
+			return Invalid("locks", "may have once on only one lock, but both %q and %q have it", withOnce, claim.GetLock())
+		}
+		withOnce = claim.GetLock()
+	}
+	return nil
+}
+
+// checkNotSlotScope returns an error if a lock's name looks like the fencing scope of a semaphore's
+// slot, NAME#SLOT (N11). The two would share a scope with unrelated tokens.
+func checkNotSlotScope(lock string) *pb.Error {
 	withoutDigits := strings.TrimRight(lock, "0123456789")
 	if withoutDigits == lock || !strings.HasSuffix(withoutDigits, "#") {
 		return nil

@@ -97,6 +97,7 @@ func (m *Live) isDone(c *claim) bool {
 // doneValues returns the lock's recorded values, oldest first (N14).
 func (m *Live) doneValues(lock string) []string {
 	lines := strings.Split(m.values[lockKey{lock, OnceKey}], "\n")
+	lines = lines[max(0, len(lines)-maxDoneValues):]
 	return filter(lines, func(line string) bool { return line != "" })
 }
 
