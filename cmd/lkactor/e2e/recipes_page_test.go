@@ -12,7 +12,7 @@ import (
 func TestRecipesPage(t *testing.T) {
 	t.Parallel()
 	blocks := parseBlocks(readDocument(t, "docs/guides/recipes.md"))
-	wantBlocks(t, blocks, 11, 2)
+	wantBlocks(t, blocks, 12, 2)
 	script := func(text string) string { return blocks[blockWith(t, blocks, text)].script }
 	withJob := func(t *testing.T, job string) *shell {
 		sh, _ := newServer(t)
@@ -60,9 +60,8 @@ func TestRecipesPage(t *testing.T) {
 		}
 		sh.run("lkactor pool list", 0, `\ndb/pool +1 +4 +1 +2 `)
 
-		// The loop sleeps only while the pause is in force and a job is running.
-		pause := sh.startScript(strings.Replace(script("db/pool 0"), "sleep 1", "echo busy; sleep 0.05", 1))
-		pause.await("busy")
+		pause := sh.start(script("0 --wait"))
+		pause.await("The running jobs go on")
 		jobs[4].finish(0, "slot=0")
 		pause.exits(0, "")
 		sh.run("lkactor pool list", 0, `\ndb/pool +paused +4 +0 +2 `)
@@ -73,15 +72,17 @@ func TestRecipesPage(t *testing.T) {
 		jobs[6].finish(0, "slot=1")
 	})
 
-	t.Run("drain fails without its pause", func(t *testing.T) {
+	t.Run("cancel a backfill", func(t *testing.T) {
 		sh := withJob(t, "")
-		job := sh.holder("--semaphore db/pool=4")
-		drain := func(interference string) string {
-			return strings.Replace(script("db/pool 0"), "sleep 1", interference, 1)
+		running := sh.holder("--name backfill/0 --semaphore db/pool=1")
+		waiting := []*process{sh.waiter("backfill/1", "--semaphore db/pool=1"), sh.waiter("backfill/2", "--semaphore db/pool=1")}
+		other := sh.waiter("report", "--semaphore db/pool=1")
+		sh.run(script("backfill/"), 0, "is now 1")
+		for _, job := range waiting {
+			job.exits(79, "before the job began")
 		}
-		sh.run(drain("lkactor pool unset db/pool"), 1, "no longer paused")
-		sh.run(drain("lkactor() { return 69; }"), 69, "")
-		job.finish(0, "")
+		running.finish(0, "")
+		other.finish(0, "slot=0")
 	})
 
 	t.Run("fair between tenants", func(t *testing.T) {

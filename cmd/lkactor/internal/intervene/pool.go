@@ -7,6 +7,7 @@ import (
 	"math"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/dustin/go-humanize/english"
 	"github.com/spf13/cobra"
@@ -20,6 +21,13 @@ import (
 var errSize = errors.New("the size must be 0 (pause) or a positive whole number")
 
 const onlySemaphores = "A size affects only jobs that take the lock with --semaphore."
+
+const (
+	// pollInterval is how often "pool set --wait" looks at the pool.
+	pollInterval = 250 * time.Millisecond
+	// lastPollTimeout is how long it still waits for a response once --wait has elapsed.
+	lastPollTimeout = 10 * time.Second
+)
 
 // NewPool returns the command "lkactor pool".
 func NewPool() *cobra.Command {
@@ -59,6 +67,7 @@ func redirectPauseAndResume(_ *cobra.Command, args []string) error {
 
 func newPoolSet() *cobra.Command {
 	var size uint32
+	var wait time.Duration
 	cmd := &cobra.Command{
 		Use:   "set LOCK SIZE",
 		Short: "Replace the limit that the jobs of a pool ask for",
@@ -73,13 +82,14 @@ Running jobs go on, even if there are now too many. But if they wait for locks
 that the pool's waiters hold, a lower size can cause a deadlock, whose victims
 are aborted. Waiting jobs that hold other locks keep them during a pause.
 
-Waiting jobs count against their user's quota of sessions, so a long pause can
-block that user's other jobs. Give the pool's jobs --wait or --max-queue.
+With --wait, return only when no more jobs hold the pool than SIZE allows. Exit
+with 75 if TIME passes first, or with 1 if the size is changed again. A failure
+does not undo the change.
 
 A size above the jobs' limit gives them higher slots than they expect. Do not
 raise a pool whose slots stand for something, such as the GPUs of a machine.`,
 		Example: `  lkactor pool set db/pool 2
-  lkactor pool set db/pool 0`,
+  lkactor pool set db/pool 0 --wait 30m`,
 		Args: cobra.MatchAll(cli.ExactArgs(2, "a lock and a size"), func(_ *cobra.Command, args []string) error {
 			n, err := strconv.ParseUint(args[1], 10, 32)
 			if errors.Is(err, strconv.ErrRange) {
@@ -88,12 +98,16 @@ raise a pool whose slots stand for something, such as the GPUs of a machine.`,
 			if err != nil {
 				return fmt.Errorf("%w, got %q", errSize, args[1])
 			}
+			if wait < 0 {
+				return errors.New("--wait must not be negative")
+			}
 			size = uint32(n)
 			return nil
 		}),
 	}
 	cmd.SetFlagErrorFunc(explainNegativeSize)
 	force := cmd.Flags().Bool("force", false, "accept a lock that no job has used as a pool")
+	cmd.Flags().DurationVar(&wait, "wait", 0, "wait up to `TIME` for the excess jobs to end")
 	out := cli.NewReporter(cmd)
 	return cli.ClientCommand(cmd, func(ctx context.Context, c *client.Client, args []string) error {
 		result, err := c.SetPoolSize(ctx, args[0], int(size), *force)
@@ -103,8 +117,33 @@ raise a pool whose slots stand for something, such as the GPUs of a machine.`,
 		if err != nil {
 			return resizeError(err)
 		}
-		return printResize(out, args[0], &size, result)
+		if err := printResize(out, args[0], &size, result); err != nil || !cmd.Flags().Changed("wait") {
+			return err
+		}
+		return awaitSize(cmd.Context(), c, args[0], size, wait) // ctx would end after a minute
 	})
+}
+
+// awaitSize waits until a pool has at most size holders.
+func awaitSize(ctx context.Context, c *client.Client, lock string, size uint32, wait time.Duration) error {
+	deadline := time.Now().Add(wait)
+	ctx, cancel := context.WithDeadline(ctx, deadline.Add(lastPollTimeout))
+	defer cancel()
+	for {
+		pool, err := c.GetLock(ctx, lock)
+		switch {
+		case err != nil:
+			return err
+		case pool.Size == nil || *pool.Size != size:
+			return fmt.Errorf("the size of %q has been changed again; see 'lkactor pool list'", lock)
+		case pool.HolderCount <= size:
+			return nil
+		case !time.Now().Before(deadline):
+			return cli.Exitf(cli.ExitLocked, "--wait has elapsed, and %q still has %s; its size stays %d",
+				lock, english.Plural(int(pool.HolderCount), "holder", ""), size)
+		}
+		time.Sleep(min(pollInterval, time.Until(deadline)))
+	}
 }
 
 // explainNegativeSize replaces the error for a negative number, which the parser takes for a flag.

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
@@ -64,5 +66,49 @@ func TestResizeErrors(t *testing.T) {
 		if code := cli.ExitCode(err); code != cli.ExitUnavailable {
 			t.Errorf("exit code %d for %v, want %d", code, err, cli.ExitUnavailable)
 		}
+	}
+}
+
+func TestAwaitSize(t *testing.T) {
+	resize := func(size *uint32) *pb.Request {
+		return &pb.Request{Op: &pb.Request_Resize{Resize: &pb.ResizeRequest{Lock: "pool", Size: size}}}
+	}
+	end := func(session string) *pb.Request {
+		return &pb.Request{Op: &pb.Request_CloseSession{CloseSession: &pb.CloseSessionRequest{SessionId: session}}}
+	}
+	for name, test := range map[string]struct {
+		requests   []*pb.Request // one every minute
+		wait, took time.Duration
+		code       int
+		message    string
+	}{
+		"the jobs end":    {[]*pb.Request{end("a"), end("b")}, time.Hour, 2 * time.Minute, 0, ""},
+		"the time passes": {[]*pb.Request{end("a")}, time.Hour, time.Hour, cli.ExitLocked, "has 2 holders; its size stays 1"},
+		"no time":         {nil, 0, 0, cli.ExitLocked, "has 3 holders"},
+		"another size":    {[]*pb.Request{resize(new(uint32(3)))}, time.Hour, time.Minute, 1, "changed again"},
+		"no size":         {[]*pb.Request{resize(nil)}, time.Hour, time.Minute, 1, "changed again"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f, c := clitest.NewFleet(t)
+				for _, session := range []string{"a", "b", "c"} {
+					f.AcquireSlot(session, "pool", 3)
+				}
+				clitest.Resize(t, c, "pool", 1)
+				began := time.Now()
+				result := make(chan error)
+				go func() { result <- awaitSize(t.Context(), c, "pool", 1, test.wait) }()
+				for _, req := range test.requests {
+					time.Sleep(time.Minute - time.Millisecond) // between two polls
+					synctest.Wait()
+					f.Send(req)
+				}
+				err := <-result
+				clitest.WantTexts(t, fmt.Sprint(err), test.message)
+				if cli.ExitCode(err) != test.code || time.Since(began) != test.took {
+					t.Errorf("got %v after %v, want exit code %d after %v", err, time.Since(began), test.code, test.took)
+				}
+			})
+		})
 	}
 }
