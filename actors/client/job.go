@@ -44,10 +44,11 @@ type Job struct {
 	// a row. The default is the client's logger.
 	Logger *slog.Logger
 
-	// OnQuota, if not nil, is called with the error whenever the service refuses the job because a
-	// quota is full and the job goes on to wait. It is not called while the job only waits behind
-	// another that was refused. It runs on the goroutine of Run, and must return promptly.
-	OnQuota func(error)
+	// OnLimit, if not nil, is called with the error whenever the service refuses the job because a
+	// quota is full or the service is overloaded. It is not called for a job that never waits, or
+	// while the job only waits behind another that was refused. Calls never overlap, with each other
+	// or with those of [OnWait], and must return promptly.
+	OnLimit func(error)
 }
 
 // A Result describes how a job went. It is valid whether or not the job failed.

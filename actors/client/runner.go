@@ -198,8 +198,12 @@ func (r *runner) returnToBacklog(w *wait, refusal error) {
 		_ = r.closeSession() // it has no lease that the work depends on
 	}
 	w.heldBack(r.pending.Refused(refusal))
-	if r.job.OnQuota != nil {
-		r.job.OnQuota(refusal)
+	r.reportLimit(refusal)
+}
+
+func (r *runner) reportLimit(refusal error) {
+	if r.job.OnLimit != nil && !r.urgent {
+		r.job.OnLimit(refusal)
 	}
 }
 
@@ -303,7 +307,7 @@ func (r *runner) ensureSession(ctx context.Context, w *wait) error {
 	})
 	defer stop()
 	options := sessionOptions{ttl: r.job.TTL, metadata: r.job.Metadata}
-	s, err := r.client.open(ctx, options.request(r.job.Name))
+	s, err := r.client.open(ctx, options.request(r.job.Name), r.reportLimit)
 	if err != nil {
 		return err
 	}

@@ -75,11 +75,11 @@ func (c *Client) NewSession(ctx context.Context, name string, opts ...SessionOpt
 	if err := pending.Wait(ctx, c.ctx); err != nil {
 		return nil, fmt.Errorf("open session %q: %w", name, err)
 	}
-	return c.open(ctx, o.request(name))
+	return c.open(ctx, o.request(name), nil)
 }
 
-// open opens a session for a caller that the backlog has admitted.
-func (c *Client) open(ctx context.Context, req *pb.OpenSessionRequest) (*Session, error) {
+// open opens a session for a caller that the backlog has admitted. onOverload may be nil.
+func (c *Client) open(ctx context.Context, req *pb.OpenSessionRequest, onOverload func(error)) (*Session, error) {
 	name := req.Name
 	c.yieldToKeepAlives(ctx)
 	// Closing the other sessions admits the waiting jobs, whose sessions nothing would close.
@@ -97,7 +97,9 @@ func (c *Client) open(ctx context.Context, req *pb.OpenSessionRequest) (*Session
 	}
 
 	open := &pb.Request{Op: &pb.Request_OpenSession{OpenSession: req}}
-	r, err := c.transport.NewCall(c.ctx, open, s.retryAfter()).Run(ctx)
+	call := c.transport.NewCall(c.ctx, open, s.retryAfter())
+	call.OnOverload = onOverload
+	r, err := call.Run(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("open session %q: %w", name, err)
 	}

@@ -80,6 +80,9 @@ func (c *Call) retryLater(n int, err error) {
 		c.refusals++
 		pause = timing.Jitter(least << min(c.refusals, maxDoublings))
 		stay = c.refusals%refusalsPerMember != 0
+		if c.OnOverload != nil {
+			c.OnOverload(rpcError(err))
+		}
 	}
 	if c.race != nil {
 		c.race.repeat = stay

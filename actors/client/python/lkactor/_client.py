@@ -293,11 +293,16 @@ class Client:
         while True:
             started = False
             refusal = None
+            began = now()
             try:
-                async with self._open(wait, owner, name) as session, session._hold(wait, options, close=True) as leases:
-                    started = True
-                    paused.get().progress()
-                    yield leases
+                async with self._open(wait, owner, name, options.timeout) as session:
+                    if options.timeout and self._transport.overloaded_since(began):
+                        # That wait counts toward the timeout. Zero would be invalid with latest.
+                        options = replace(options, timeout=max(began + options.timeout - now(), 1e-9))
+                    async with session._hold(wait, options, close=True) as leases:
+                        started = True
+                        paused.get().progress()
+                        yield leases
                 return
             except Error as e:
                 if started or not e._quota_full:
@@ -322,13 +327,15 @@ class Client:
                 raise Error(f"session {session.id} is left to expire, because a block is still using its locks")
 
     @scope
-    async def _open(self, wait: Waiter, owner: Caller, name: str = "") -> AsyncIterator[Session]:
-        """Keep a session open during a block."""
+    async def _open(
+        self, wait: Waiter, owner: Caller, name: str = "", timeout: float | None = 0
+    ) -> AsyncIterator[Session]:
+        """Keep a session open during a block. timeout is that of the job, if the session is for one."""
         metadata = {"host": socket.gethostname(), "pid": str(os.getpid())} | self._metadata
         state = SessionState(self._transport, self._name or name or self._script, self._ttl, self._connect_timeout)
         session = Session(state, owner)
         try:
-            await session._lifecycle.open(wait, metadata)
+            await session._lifecycle.open(wait, metadata, timeout)
             yield session
         finally:
             state.ended = True  # closes the session even if the next call is interrupted

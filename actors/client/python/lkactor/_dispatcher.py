@@ -267,6 +267,10 @@ class Dispatcher:
         current = self._current
         return "; ".join(texts) or f"{current.address}: {current.describe_silence()}"
 
+    def overloaded_since(self, time: float) -> bool:
+        """Report whether an overload has delayed new sessions since then. Any thread may call this."""
+        return self._open_at > time
+
     def only_rejected(self) -> bool:
         """Report whether a member has rejected the credentials, and none has accepted them."""
         return self._ever_rejected and not self._ever_accepted

@@ -39,6 +39,8 @@ class Lifecycle:
         self._keepalives = keepalives
         self._watchdog = watchdog
         self._owner = owner
+        self._began = now()
+        self._wait_until = -math.inf  # when the job's own timeout passes
         self._opened = Flag()
         self._open_failure = ""  # why the latest attempt failed
         self._open_error: Exception | None = None
@@ -48,23 +50,36 @@ class Lifecycle:
 
     # The application's side
 
-    async def open(self, wait: Waiter, metadata: dict[str, str]) -> None:
-        """Start the task, and wait until the session is open. Call close even if this fails."""
+    async def open(self, wait: Waiter, metadata: dict[str, str], timeout: float | None) -> None:
+        """Start the task, and wait until the session is open. Call close even if this fails.
+
+        timeout is how long the job may wait for its locks, or None for no limit.
+        """
         check_can_call()
         state = self._state
         body = {"name": state.name, "ttl": duration(state.ttl), "metadata": metadata}
-        deadline = now() + state.connect_timeout
-        start(self._run, body, deadline)
-        await self._wait_until_opened(wait, deadline)
-        if now() > deadline + MAX_WAIT:  # the process was stalled, and a response may be waiting
+        self._wait_until = math.inf if timeout is None else self._began + timeout
+        start(self._run, body)
+        await self._wait_until_opened(wait)
+        if now() > self._open_deadline() + MAX_WAIT:  # the process was stalled, and a response may be waiting
             await self._wait_until_opened(wait, now() + MAX_WAIT)
         if not self._opened.is_set():
             raise state.transport.timed_out(self._open_failure)
         if self._open_error:
             raise self._open_error
 
-    async def _wait_until_opened(self, wait: Waiter, deadline: float) -> None:
-        while not self._opened.is_set() and now() < deadline:
+    def _open_deadline(self) -> float:
+        """Return when to give up. An overloaded service is reachable, so a job goes on waiting."""
+        connect_by = self._began + self._state.connect_timeout
+        if self._state.transport.overloaded_since(self._began):
+            return max(connect_by, self._wait_until)
+        return connect_by
+
+    async def _wait_until_opened(self, wait: Waiter, at_least_until: float = -math.inf) -> None:
+        while not self._opened.is_set():
+            deadline = max(self._open_deadline(), at_least_until)
+            if now() >= deadline:
+                return
             self._state.check()
             await wait(self._opened, deadline)
 
@@ -81,10 +96,10 @@ class Lifecycle:
 
     # The background thread's side
 
-    async def _run(self, body: Message, deadline: float) -> None:
+    async def _run(self, body: Message) -> None:
         state = self._state
         try:
-            opened = await self._send_open(body, deadline)
+            opened = await self._send_open(body)
             state.id = opened.response["sessionId"]
         except Exception as e:
             self._open_error = e
@@ -100,7 +115,7 @@ class Lifecycle:
             self._close_response = await self._send_close()
         self._closed.set()
 
-    async def _send_open(self, body: Message, deadline: float) -> Result:
+    async def _send_open(self, body: Message) -> Result:
         state = self._state
 
         def check() -> None:
@@ -114,10 +129,16 @@ class Lifecycle:
         expiries = Expiries(state.ttl)
         while True:
             call = Call("OpenSession", body, failed=failed)
-            opened = await state.transport.call(wait_in_background, call, deadline, check)
+            deadline = self._open_deadline()
+            try:
+                opened = await state.transport.call(wait_in_background, call, deadline, check)
+            except errors.UnavailableError:
+                if self._open_deadline() > deadline:  # the service has turned out to be overloaded
+                    continue
+                raise
             # If the response took nearly the whole TTL, as after a stall, the session could expire
             # before its first keepalive. Open another one while there is time.
-            if now() - opened.sent <= 0.9 * state.ttl or now() >= deadline:
+            if now() - opened.sent <= 0.9 * state.ttl or now() >= self._open_deadline():
                 return opened
             expiries.count(now() - opened.sent)
 

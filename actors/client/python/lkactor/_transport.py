@@ -99,6 +99,10 @@ class Transport:
         """Say why a call has no response, given its last error, if any."""
         return self._dispatcher.problem(error)
 
+    def overloaded_since(self, time: float) -> bool:
+        """Report whether an overloaded service has delayed new sessions since the given time."""
+        return self._dispatcher.overloaded_since(time)
+
     def check_ttl(self) -> None:
         """Warn once if the TTL is too short for the latency. Only for the background thread."""
         latency = self._dispatcher.fastest

@@ -42,13 +42,13 @@ func (f *lockFlags) withLocks(
 		}
 	})
 
-	onQuota := func(refusal error) {
-		clock.enterQueue()
-		printer.observeQuota(refusal)
+	onLimit := func(refusal error) {
+		clock.observeLimit(refusal)
+		printer.observeLimit(refusal)
 	}
 
 	started := false
-	job := client.Job{Name: f.name, Locks: f.claims(onWait), TTL: ttl, Metadata: f.metadata, OnQuota: onQuota}
+	job := client.Job{Name: f.name, Locks: f.claims(onWait), TTL: ttl, Metadata: f.metadata, OnLimit: onLimit}
 	result, err := c.Run(jobCtx, job, func(_ context.Context, g *client.Group) error {
 		held := &heldLocks{group: g, locks: f.locks, ttl: ttl, clock: guard.NewConverter(ttl)}
 		if !stopFollowingWait() {

@@ -27,19 +27,21 @@ var (
 // A waitClock enforces --wait and --connect-timeout while run acquires its locks.
 //
 // Only the time spent in queues counts toward --wait, so a slow service cannot make run give up on
-// a free lock. A wait for a quota counts as a queue. --connect-timeout limits each other period.
+// a free lock. A wait for a quota or for an overloaded service counts as a queue. --connect-timeout
+// limits each other period.
 type waitClock struct {
-	flags  *lockFlags
-	cancel context.CancelCauseFunc
-	timer  *time.Timer
-	waited time.Duration // in earlier queues
-	queued time.Time     // when the request joined its queue, or zero
+	flags     *lockFlags
+	cancel    context.CancelCauseFunc
+	timer     *time.Timer
+	connectBy time.Time     // when the first --connect-timeout elapses
+	waited    time.Duration // in earlier queues
+	queued    time.Time     // when the request joined its queue, or zero
 }
 
 // startWaitClock returns a context that is canceled with errWaitOver or errConnectTimeout. The
 // caller must stop the clock.
 func (f *lockFlags) startWaitClock(ctx context.Context) (context.Context, *waitClock) {
-	w := &waitClock{flags: f}
+	w := &waitClock{flags: f, connectBy: time.Now().Add(f.conn.Timeout)}
 	ctx, w.cancel = context.WithCancelCause(ctx)
 	w.cancelAfter(f.conn.Timeout, errConnectTimeout)
 	return ctx, w
@@ -51,14 +53,15 @@ func (w *waitClock) cancelAfter(d time.Duration, cause error) {
 
 func (w *waitClock) stop() { w.timer.Stop() }
 
-func (w *waitClock) enterQueue() {
-	if !w.queued.IsZero() {
-		return
-	}
+// enterQueue lets the wait continue until both --wait and atLeast have elapsed.
+func (w *waitClock) enterQueue(atLeast time.Duration) {
 	w.stop()
-	w.queued = time.Now()
+	if w.queued.IsZero() {
+		w.queued = time.Now()
+	}
 	if w.flags.hasWait {
-		w.cancelAfter(w.flags.wait-w.waited, errWaitOver)
+		remaining := w.flags.wait - w.waited - time.Since(w.queued)
+		w.cancelAfter(max(remaining, atLeast), errWaitOver)
 	}
 }
 
@@ -75,10 +78,20 @@ func (w *waitClock) leaveQueue() {
 // observe follows the calls of [client.OnWait].
 func (w *waitClock) observe(resp *pb.AcquireResponse) {
 	if resp.Position > 0 {
-		w.enterQueue()
+		w.enterQueue(0)
 	} else {
 		w.leaveQueue()
 	}
+}
+
+// observeLimit follows the calls of [client.Job.OnLimit].
+func (w *waitClock) observeLimit(refusal error) {
+	if rejection, _ := errors.AsType[*pb.Error](refusal); rejection.GetQuotaFull() {
+		w.enterQueue(0)
+		return
+	}
+	// A short --wait must not make a job give up on an overloaded service sooner than on a silent one.
+	w.enterQueue(time.Until(w.connectBy))
 }
 
 // longWait is how long a request waits before --verbose names the holder.
@@ -91,13 +104,13 @@ type waitPrinter struct {
 	start  time.Time
 	locks  []string          // the quoted names of those that it has printed
 	sizes  map[string]string // what it last printed about the size of each
-	quota  bool              // it has printed a line about a quota
+	limit  bool              // it has printed a line about a quota or an overload
 }
 
-// observeQuota follows the calls of [client.Job.OnQuota].
-func (p *waitPrinter) observeQuota(refusal error) {
-	if !p.quota {
-		p.quota = true
+// observeLimit follows the calls of [client.Job.OnLimit].
+func (p *waitPrinter) observeLimit(refusal error) {
+	if !p.limit {
+		p.limit = true
 		cli.PrintLine(p.stderr, fmt.Sprintf("lkactor: waiting, because %v", refusal))
 	}
 }
@@ -151,7 +164,7 @@ func (f *lockFlags) acquireExit(err error) error {
 	switch {
 	case errors.Is(err, errConnectTimeout):
 		return cli.ServiceError(err) // even if a lock was busy before
-	case errors.Is(err, errWaitOver) && rejection.GetQuotaFull():
+	case errors.Is(err, errWaitOver) && (rejection.GetQuotaFull() || rejection.GetRetryAfter() != nil):
 		return cli.Exitf(cli.ExitUnavailable, "--wait has elapsed, because %w", rejection)
 	case ok && errors.Is(err, client.ErrReplaced):
 		return cli.Exitf(cli.ExitLocked, "%q: %w", failure.Lock, failure.Err)

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -137,4 +139,39 @@ lkactor: waiting for "pool" at position 1, held by other@w1; an admin has set th
 lkactor: waiting for "pool" at position 1, held by other@w1; an admin has paused the pool
 `)
 	})
+}
+
+func TestOverloadedServiceIsAReasonToWait(t *testing.T) {
+	for _, test := range []struct {
+		flags          string
+		overload, took time.Duration
+		code           int
+		message        string
+	}{
+		{"--lock free", 10 * time.Minute, 10 * time.Minute, 0, ""},
+		{"--lock free --wait 20m", 10 * time.Minute, 10 * time.Minute, 0, ""},
+		{"--lock free --wait 1s", 20 * time.Second, 20 * time.Second, 0, ""},
+		{"--lock free --wait 5m", forever, 5 * time.Minute, cli.ExitUnavailable, "--wait has elapsed, because overloaded"},
+		{"--lock free --wait 1s", forever, 30 * time.Second, cli.ExitUnavailable, "overloaded"},
+		{"--lock free --wait 0s", forever, 30 * time.Second, cli.ExitUnavailable, "raise --connect-timeout"},
+		{"--lock busy --wait 5m", time.Minute, 5 * time.Minute, cli.ExitLocked, "is locked"},
+		{"--lock busy --wait 5s", time.Second, 5 * time.Second, cli.ExitLocked, "is locked"},
+	} {
+		t.Run(test.flags, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, h *harness) {
+				h.hold("busy", forever)
+				c := h.connect(func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
+					if req.GetOpenSession() == nil || h.elapsed() >= test.overload {
+						return h.engine.RoundTrip(ctx, req)
+					}
+					err := pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "overloaded")
+					err.RetryAfter = durationpb.New(100 * time.Millisecond)
+					return err.Response(), nil
+				})
+				_, err := h.acquire(c, test.flags)
+				wantExit(t, err, test.code, test.message)
+				wantEqual(t, "time", h.elapsed().Truncate(time.Second), test.took)
+			})
+		})
+	}
 }
