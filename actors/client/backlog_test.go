@@ -185,8 +185,8 @@ func TestClientsOfAnEngineShareTheirBacklogAndTheirLog(t *testing.T) {
 		acquire(t, open(t, holder, "holder"), "L")
 		await := startBacklog(t, engine.Client, func(int) string { return "L" })
 		time.Sleep(4 * time.Second)
-		wantEqual(t, "sessions", countSessions(t, holder), 1+768)
-		wantEqual(t, "backlog", holder.Backlog(), backlogJobs-768)
+		wantEqual(t, "sessions", countSessions(t, holder), 1+256)
+		wantEqual(t, "backlog", holder.Backlog(), backlogJobs-256)
 		check(t, holder.Close()) // the other clients stay open
 		await(nil)
 		wantEqual(t, "backlog", holder.Backlog(), 0)
@@ -315,7 +315,7 @@ func TestJobsUnderALeaderLockGetTheBacklog(t *testing.T) {
 			synctest.Wait()
 		}
 		start(g.Context(), client.Lock("table"))
-		wantEqual(t, "sessions", countSessions(t, c), 2+768)
+		wantEqual(t, "sessions", countSessions(t, c), 2+256)
 
 		// Older jobs wait for the leader's locks, and must not keep its own jobs from learning
 		// that.
@@ -353,7 +353,7 @@ func TestJobsThatExpireInAnOutageStayAheadOfThoseInTheProcess(t *testing.T) {
 		holder := open(t, direct, "holder")
 		acquire(t, holder, "L")
 		link, c := newLink(t, transportOf(engine))
-		const inService, jobs = 768, 790
+		const inService, jobs = 256, 278
 		ran := make(chan int, jobs)
 		for i := range jobs {
 			inBackground(func() error {

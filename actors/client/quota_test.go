@@ -14,6 +14,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/testutil/logtest"
+	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -72,6 +73,7 @@ func TestBurstWaitsForAQuota(t *testing.T) {
 				wantAtMost(t, "requests", int(requests.Load()), (3+2*4)*jobs)
 				wantEqual(t, "warnings", strings.Count(log.String(), "a quota is full"), 1)
 				wantEqual(t, "advice", strings.Count(log.String(), "raise quota."+name), 1)
+				wantEqual(t, "mentions of why", strings.Count(log.String(), "run 'lkactor why'"), 1)
 			})
 		})
 	}
@@ -102,11 +104,11 @@ func TestRefusedJobClosesItsSession(t *testing.T) {
 		startWork(t, c, claims("a")...)
 		ctx, cancel := context.WithCancel(timeout(t, time.Second))
 		defer cancel()
-		onQuota := func(error) {
+		onLimit := func(error) {
 			wantEqual(t, "sessions", countSessions(t, c), 1)
 			cancel()
 		}
-		_, err := c.Run(ctx, client.Job{Locks: claims("b"), OnQuota: onQuota}, noWork)
+		_, err := c.Run(ctx, client.Job{Locks: claims("b"), OnLimit: onLimit}, noWork)
 		wantError(t, err, context.Canceled)
 	})
 }
@@ -155,7 +157,7 @@ func TestOutcomesAtAFullQuota(t *testing.T) {
 				// The second job never reaches the service.
 				var refusals atomic.Int32
 				first := startRun(t.Context(), c, client.Job{
-					Locks: claims("x"), Wait: time.Hour, OnQuota: func(error) { refusals.Add(1) },
+					Locks: claims("x"), Wait: time.Hour, OnLimit: func(error) { refusals.Add(1) },
 				})
 				time.Sleep(time.Minute)
 				second := startRun(t.Context(), c, client.Job{Locks: claims("y"), Wait: time.Minute})
@@ -168,7 +170,7 @@ func TestOutcomesAtAFullQuota(t *testing.T) {
 					wantOtherError(t, err, client.ErrLocked)
 					wantMessage(t, err, "fill the "+name+" quota")
 				}
-				wantEqual(t, "OnQuota was called", refusals.Load() > 0, true)
+				wantEqual(t, "OnLimit was called", refusals.Load() > 0, true)
 
 				stopped := startRun(t.Context(), c, client.Job{Locks: claims("x")})
 				time.Sleep(time.Minute)
@@ -338,4 +340,53 @@ func TestEveryJobThatTimesOutAtAQuotaNamesIt(t *testing.T) {
 			wantError(t, <-result, client.ErrLimitExceeded)
 		}
 	})
+}
+
+// Each client stands for a replica. Together, their backlogs for one pool exceed the quota.
+func TestBacklogLeavesRoomForOtherJobs(t *testing.T) {
+	for name, test := range map[string]struct {
+		replicas, jobs, locks int
+		paused                bool
+	}{
+		"wide jobs":     {replicas: 1, jobs: 600, locks: 40},
+		"many replicas": {replicas: 12, jobs: 3600, locks: 1},
+		"a pause":       {replicas: 3, jobs: 2400, locks: 1, paused: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				outlastDeadLetters(t)
+				engine := startEngineOn(t, newSystem(), actors.Config{Quota: access.UserQuota()})
+				var clients []*client.Client
+				for range test.replicas {
+					clients = append(clients, newClient(t, transportOf(engine).RoundTrip))
+				}
+				if test.paused {
+					_, err := clients[0].SetPoolSize(t.Context(), "pool", 0, true)
+					check(t, err)
+				}
+				locks := claims("pool", client.Limit(8))
+				for i := range test.locks - 1 {
+					locks = append(locks, client.Lock(fmt.Sprint("tables/", i), client.Shared()))
+				}
+				ctx, cancel := context.WithCancel(t.Context())
+				var jobs sync.WaitGroup
+				for i := range test.jobs {
+					jobs.Go(func() {
+						run(ctx, clients[i%test.replicas], locks, func(ctx context.Context, _ *client.Group) error {
+							sleep(ctx, time.Second)
+							return nil
+						})
+					})
+					time.Sleep(time.Millisecond)
+				}
+				time.Sleep(20 * time.Second)
+
+				for _, c := range clients {
+					check(t, <-startRun(ctx, c, client.Job{Locks: claims("free"), Wait: time.Second}))
+				}
+				cancel()
+				jobs.Wait()
+			})
+		})
+	}
 }

@@ -113,7 +113,8 @@ func LimitError(name string, value any) *pb.Error {
 // other sessions did not fill it.
 func QuotaFullError(name string, value int) *pb.Error {
 	err := pb.Errorf(pb.Reason_REASON_LIMIT_EXCEEDED, "the user's other jobs fill the %[1]s quota of %[2]d; "+
-		"to allow more, raise quota.%[1]s in the server's auth file, or in Config.Quota of an embedded engine",
+		"run 'lkactor why' to see which lock they are waiting for, "+
+		"or raise quota.%[1]s in the server's auth file, or in Config.Quota of an embedded engine",
 		name, value)
 	err.Field = name
 	err.QuotaFull = true

@@ -17,10 +17,11 @@
 //     leaves the lock idle only if the work is shorter than one. Opening their sessions together
 //     would save one, but the younger jobs could then fill the quota that the oldest is waiting
 //     for.
-//   - A lock is crowded if it has as many requests as there is room left below maxRequests. One
-//     busy lock thus takes half of the room, and n of them take 1/(n+1) each. A lock without
-//     requests is never crowded. A fixed share would be either too small for a pool, or too large
-//     for thousands of short queues.
+//   - A lock is crowded if it has as many requests as there is unused room. One busy lock thus
+//     takes half of the room, and n of them take 1/(n+1) each. A lock without requests is never
+//     crowded. A fixed share would be either too small for a pool, or too large for thousands of
+//     short queues. A refusal shrinks the room to the requests that the service has accepted, so
+//     the jobs for a crowded lock are held and no longer fill the quota ahead of the other jobs.
 //   - Ready jobs start oldest first, except that urgent and nested ones go ahead. At most
 //     maxStarting start at once, and fewer after a refusal; see quotaGate.
 //
@@ -41,9 +42,9 @@ import (
 const (
 	// maxStarting limits the jobs that have been admitted, and have not had a response yet.
 	maxStarting = 128
-	// maxRequests is the room for the requests of waiting jobs in the service. It is below the
-	// default quota of 2,000 sessions for each user.
-	maxRequests = 1536
+	// maxRequests is the room for the requests of waiting jobs in the service. It is about a quarter
+	// of a user's default quota of sessions, because the user's other processes need room too.
+	maxRequests = 512
 	// logInterval is the least time between two warnings of one kind.
 	logInterval = 10 * time.Minute
 )
@@ -60,6 +61,8 @@ type Backlog struct {
 	// These equal the constants with the same names, except in tests.
 	maxStarting int
 	maxRequests int
+	// room is maxRequests, or less if a quota has been full since the backlog was last empty.
+	room int
 
 	arrivals uint64
 	starting int
@@ -100,6 +103,7 @@ func New() *Backlog {
 		mu:          make(chan struct{}, 1),
 		maxStarting: maxStarting,
 		maxRequests: maxRequests,
+		room:        maxRequests,
 		ready:       btree.NewG(btreeDegree, startsBefore),
 		locks:       make(map[string]*lockState),
 		holding:     btree.NewG(btreeDegree, lessCrowded),
@@ -162,6 +166,9 @@ func (b *Backlog) dispatch() {
 			b.start(j)
 		}
 	}
+	if b.ready.Len() == 0 && b.requests == 0 {
+		b.room = b.maxRequests
+	}
 	if b.ready.Len() == 0 && b.starting == 0 {
 		b.quota.lift() // no job is waiting for the quota any more
 	}
@@ -186,7 +193,7 @@ func (b *Backlog) releaseHeld() {
 }
 
 // isCrowd reports whether a job must wait if one of its locks has that many older requests.
-func (b *Backlog) isCrowd(ahead int) bool { return ahead > 0 && ahead >= b.maxRequests-b.requests }
+func (b *Backlog) isCrowd(ahead int) bool { return ahead > 0 && ahead >= b.room-b.requests }
 
 // crowdedLock returns the most crowded lock of j, or nil if none is crowded.
 func (b *Backlog) crowdedLock(j *Job) *lockState {

@@ -68,7 +68,7 @@ func ownLock(i int) Spec { return Spec{First: fmt.Sprint(i), Locks: []string{fmt
 func atFirst(j *Job) string { return j.spec.First }
 
 func TestBusyLocksShareTheRoom(t *testing.T) {
-	for locks, want := range map[int]int{1: 768, 2: 1024, 511: 1533, 2000: 2000} {
+	for locks, want := range map[int]int{1: 256, 2: 342, 255: 510, 2000: 2000} {
 		f := fleet{Backlog: New()}
 		f.add(4000, func(i int) Spec { return ownLock(i % locks) })
 		if got := len(f.queueAll(atFirst)); got != want {

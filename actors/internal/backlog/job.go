@@ -260,6 +260,8 @@ func (j *Job) requeue(refusal error) bool {
 	b.lock()
 	defer b.unlock()
 	b.quota.refused(j.round, refusal, b.endPause)
+	// The lower bound keeps a client that arrives at a full quota from losing its share of a queue.
+	b.room = min(b.room, max(b.requests-b.starting, b.maxStarting))
 	b.settle(j)
 	b.enqueue(j)
 	if j.wasRefused {

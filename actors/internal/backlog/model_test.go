@@ -42,6 +42,7 @@ type model struct {
 	random  *rand.Rand
 	backlog *Backlog
 	refuses bool // the service has quotas
+	room    int
 	jobs    []*modelJob
 	born    int
 }
@@ -58,6 +59,8 @@ func TestRandomSteps(t *testing.T) {
 				m := &model{t: t, random: rand.New(rand.NewPCG(uint64(seed), 0)), backlog: New(), refuses: seed%2 == 0}
 				m.backlog.maxStarting = 1 + m.random.IntN(5)
 				m.backlog.maxRequests = 1 + m.random.IntN(12)
+				m.backlog.room = m.backlog.maxRequests
+				m.room = m.backlog.maxRequests
 				for range 400 {
 					m.step()
 					m.check()
@@ -109,6 +112,8 @@ func (m *model) step() {
 		m.remove(j)
 	case p == 9 && m.refuses:
 		if j := m.pick(); j.phase > waiting && !j.spec.Urgent {
+			accepted := m.count(func(o *modelJob) bool { return o.phase == queued })
+			m.room = min(m.room, max(accepted, m.backlog.maxStarting))
 			j.Refused(errFull)
 			j.lock = ""
 			j.phase = waiting
@@ -176,7 +181,7 @@ func (m *model) count(f func(*modelJob) bool) (n int) {
 
 // isBlocked reports whether j must wait for older jobs.
 func (m *model) isBlocked(j *modelJob) bool {
-	room := m.backlog.maxRequests - m.count(func(o *modelJob) bool { return o.lock != "" })
+	room := m.room - m.count(func(o *modelJob) bool { return o.lock != "" })
 	return slices.ContainsFunc(j.spec.Locks, func(lock string) bool {
 		ahead := m.count(func(o *modelJob) bool { return o.lock == lock && o.age < j.age })
 		return ahead >= max(room, 1)
@@ -196,6 +201,12 @@ func (m *model) isBehind(j *modelJob) bool {
 // others have a reason to wait.
 func (m *model) check() {
 	defer inspect(m.backlog)()
+	if m.count(func(j *modelJob) bool { return j.phase != idle }) == 0 {
+		m.room = m.backlog.maxRequests
+	}
+	if m.backlog.room != m.room {
+		m.t.Fatalf("the room is %d, want %d", m.backlog.room, m.room)
+	}
 	var admitted []*modelJob
 	for _, j := range m.jobs {
 		if j.phase != waiting || !isClosed(j.signal) {
