@@ -98,7 +98,7 @@ func (c *Client) open(ctx context.Context, req *pb.OpenSessionRequest, onOverloa
 
 	open := &pb.Request{Op: &pb.Request_OpenSession{OpenSession: req}}
 	call := c.transport.NewCall(c.ctx, open, s.retryAfter())
-	call.OnOverload = onOverload
+	call.OnRetryAfter = onOverload
 	r, err := call.Run(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("open session %q: %w", name, err)

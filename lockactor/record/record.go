@@ -51,8 +51,8 @@ func CheckValue(value string) error {
 	return nil
 }
 
-// lastLines returns the last 1,000 lines of list, which are the only ones that count. A direct write
-// can store 65,000 empty lines, and every turn of a set would otherwise examine them all.
+// lastLines returns the last 1,000 lines of list, which are the only ones that count. A direct
+// write can store 65,000 empty lines, and every turn of a set would otherwise examine them all.
 func lastLines(list string) string {
 	if strings.Count(list, "\n") < maxValues { // much faster than the loop
 		return list
@@ -64,7 +64,8 @@ func lastLines(list string) string {
 	return list[start+1:]
 }
 
-// ParseValues returns the values in the last 1,000 lines of list, oldest first. It omits empty lines.
+// ParseValues returns the values in the last 1,000 lines of list, oldest first. It omits empty
+// lines.
 func ParseValues(list string) []string {
 	return strings.FieldsFunc(lastLines(list), func(r rune) bool { return r == '\n' })
 }

@@ -579,11 +579,12 @@ type Claim struct {
 	// Return LOCKED unless all locks of the set are free, not only this one.
 	NoWait bool `protobuf:"varint,4,opt,name=no_wait,json=noWait,proto3" json:"no_wait,omitempty"`
 	// Return LOCKED if this many requests are queued when the set reaches this lock.
-	MaxQueue      uint32               `protobuf:"varint,5,opt,name=max_queue,json=maxQueue,proto3" json:"max_queue,omitempty"`
-	MinHold       *durationpb.Duration `protobuf:"bytes,6,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
-	Limit         uint32               `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`
-	Latest        int64                `protobuf:"varint,8,opt,name=latest,proto3" json:"latest,omitempty"`
-	Once          string               `protobuf:"bytes,9,opt,name=once,proto3" json:"once,omitempty"`
+	MaxQueue uint32               `protobuf:"varint,5,opt,name=max_queue,json=maxQueue,proto3" json:"max_queue,omitempty"`
+	MinHold  *durationpb.Duration `protobuf:"bytes,6,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
+	Limit    uint32               `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`
+	Latest   int64                `protobuf:"varint,8,opt,name=latest,proto3" json:"latest,omitempty"`
+	// Only one lock of a set may have it (N15).
+	Once          string `protobuf:"bytes,9,opt,name=once,proto3" json:"once,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

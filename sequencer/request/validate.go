@@ -142,9 +142,9 @@ func checkOnceValue(value string) *pb.Error {
 	return nil
 }
 
-// CheckNewAcquire returns a REASON_INVALID_ARGUMENT error if r, which may be nil, must not be logged
-// although [Validate] accepts it. Only the leader makes these checks, so an older log that has such
-// a request stays valid, and its session can still renew and release its leases.
+// CheckNewAcquire returns a REASON_INVALID_ARGUMENT error if r, which may be nil, must not be
+// logged although [Validate] accepts it. Only the leader makes these checks, so an older log that
+// has such a request stays valid, and its session can still renew and release its leases.
 func CheckNewAcquire(r *pb.AcquireRequest) *pb.Error {
 	withOnce := ""
 	for claim := range Claims(r) {

@@ -59,9 +59,9 @@ type Call struct {
 	// silent member cannot keep it from trying the next. Without a free slot, it puts the retry
 	// off.
 	Resends chan struct{}
-	// OnOverload, if set before Run, receives each error with which an overloaded service asks the
-	// call to retry later. It is called only during Run, and never concurrently.
-	OnOverload func(error)
+	// OnRetryAfter, if set before Run, receives each error with which an overloaded service asks the
+	// call to retry later. It is called only during Run, with mu held, and must return promptly.
+	OnRetryAfter func(error)
 
 	client *Client
 	req    *pb.Request

@@ -80,8 +80,8 @@ func (c *Call) retryLater(n int, err error) {
 		c.refusals++
 		pause = timing.Jitter(least << min(c.refusals, maxDoublings))
 		stay = c.refusals%refusalsPerMember != 0
-		if c.OnOverload != nil {
-			c.OnOverload(rpcError(err))
+		if c.OnRetryAfter != nil {
+			c.OnRetryAfter(rpcError(err))
 		}
 	}
 	if c.race != nil {

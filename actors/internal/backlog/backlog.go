@@ -20,8 +20,9 @@
 //   - A lock is crowded if it has as many requests as there is unused room. One busy lock thus
 //     takes half of the room, and n of them take 1/(n+1) each. A lock without requests is never
 //     crowded. A fixed share would be either too small for a pool, or too large for thousands of
-//     short queues. A refusal shrinks the room to the requests that the service has accepted, so
-//     the jobs for a crowded lock are held and no longer fill the quota ahead of the other jobs.
+//     short queues. A refusal shrinks the room to the requests that the service has accepted, but
+//     not below maxStarting. The jobs for a crowded lock are then held, and no longer fill the
+//     quota ahead of the other jobs.
 //   - Ready jobs start oldest first, except that urgent and nested ones go ahead. At most
 //     maxStarting start at once, and fewer after a refusal; see quotaGate.
 //
@@ -166,11 +167,12 @@ func (b *Backlog) dispatch() {
 			b.start(j)
 		}
 	}
-	if b.ready.Len() == 0 && b.requests == 0 {
-		b.room = b.maxRequests
+	if b.ready.Len() > 0 || b.starting > 0 {
+		return
 	}
-	if b.ready.Len() == 0 && b.starting == 0 {
-		b.quota.lift() // no job is waiting for the quota any more
+	b.quota.lift() // no job is waiting for the quota any more
+	if b.holding.Len() == 0 {
+		b.room = b.maxRequests
 	}
 }
 
@@ -292,7 +294,7 @@ func (b *Backlog) unqueue(j *Job) {
 func (b *Backlog) start(j *Job) {
 	// The backlog needs to know at once where the job is queued if others wait for that, or if a
 	// burst could otherwise fill the service before the first poll reveals which lock is crowded.
-	j.prompt = j.spec.Ordered || b.quota.isLimited() || b.requests >= b.maxRequests/3
+	j.prompt = j.spec.Ordered || b.quota.isLimited() || b.requests >= b.room/3
 	j.state = starting
 	b.starting++
 	if !j.spec.Urgent {

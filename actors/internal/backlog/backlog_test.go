@@ -104,6 +104,20 @@ func TestJobsAreHeldABoundedNumberOfTimes(t *testing.T) {
 	}
 }
 
+// A job counts at its first lock until the service says where it waits, so in a small room that
+// must be known early.
+func TestJobsReportTheirQueueSoonerInASmallRoom(t *testing.T) {
+	f := fleet{Backlog: New()}
+	f.add(1, ownLock)
+	f.room = 30
+	f.add(10, func(i int) Spec { return ownLock(1 + i) })
+	for i, j := range f.admitted() {
+		if prompt := j.Sending(); prompt != (i == 10) {
+			t.Errorf("job %d needs a prompt response: %t", i, prompt)
+		}
+	}
+}
+
 func TestOldestJobTriesAloneAfterARefusal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := fleet{Backlog: New()}

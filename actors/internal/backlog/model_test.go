@@ -201,7 +201,7 @@ func (m *model) isBehind(j *modelJob) bool {
 // others have a reason to wait.
 func (m *model) check() {
 	defer inspect(m.backlog)()
-	if m.count(func(j *modelJob) bool { return j.phase != idle }) == 0 {
+	if m.count(func(j *modelJob) bool { return j.phase == waiting || j.isStarting() }) == 0 {
 		m.room = m.backlog.maxRequests
 	}
 	if m.backlog.room != m.room {

@@ -61,7 +61,7 @@ func TestRecipesPage(t *testing.T) {
 		sh.run("lkactor pool list", 0, `\ndb/pool +1 +4 +1 +2 `)
 
 		pause := sh.start(script("0 --wait"))
-		pause.await("The running jobs go on")
+		pause.await("waiting up to 30m0s for 1 job to end")
 		jobs[4].finish(0, "slot=0")
 		pause.exits(0, "")
 		sh.run("lkactor pool list", 0, `\ndb/pool +paused +4 +0 +2 `)
@@ -77,7 +77,8 @@ func TestRecipesPage(t *testing.T) {
 		running := sh.holder("--name backfill/0 --semaphore db/pool=1")
 		waiting := []*process{sh.waiter("backfill/1", "--semaphore db/pool=1"), sh.waiter("backfill/2", "--semaphore db/pool=1")}
 		other := sh.waiter("report", "--semaphore db/pool=1")
-		sh.run(script("backfill/"), 0, "is now 1")
+		sh.run(script("backfill/"), 0, "paused")
+		sh.run("lkactor pool unset db/pool", 0, "1 holding, 1 waiting")
 		for _, job := range waiting {
 			job.exits(79, "before the job began")
 		}

@@ -297,7 +297,7 @@ class Client:
             try:
                 async with self._open(wait, owner, name, options.timeout) as session:
                     if options.timeout and self._transport.overloaded_since(began):
-                        # That wait counts toward the timeout. Zero would be invalid with latest.
+                        # That wait counts toward the timeout, which must stay positive because latest rejects 0.
                         options = replace(options, timeout=max(began + options.timeout - now(), 1e-9))
                     async with session._hold(wait, options, close=True) as leases:
                         started = True
@@ -330,7 +330,7 @@ class Client:
     async def _open(
         self, wait: Waiter, owner: Caller, name: str = "", timeout: float | None = 0
     ) -> AsyncIterator[Session]:
-        """Keep a session open during a block. timeout is that of the job, if the session is for one."""
+        """Keep a session open during a block. timeout is the job's limit on waiting, or 0 without a job."""
         metadata = {"host": socket.gethostname(), "pid": str(os.getpid())} | self._metadata
         state = SessionState(self._transport, self._name or name or self._script, self._ttl, self._connect_timeout)
         session = Session(state, owner)

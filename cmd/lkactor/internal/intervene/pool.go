@@ -83,8 +83,9 @@ that the pool's waiters hold, a lower size can cause a deadlock, whose victims
 are aborted. Waiting jobs that hold other locks keep them during a pause.
 
 With --wait, return only when no more jobs hold the pool than SIZE allows. Exit
-with 75 if TIME passes first, or with 1 if the size is changed again. A failure
-does not undo the change.
+with 75 if TIME passes first, with 1 if the size is changed again, and with 69
+if the service is unreachable when TIME has passed. A timeout or an interruption
+leaves the size set.
 
 A size above the jobs' limit gives them higher slots than they expect. Do not
 raise a pool whose slots stand for something, such as the GPUs of a machine.`,
@@ -120,14 +121,19 @@ raise a pool whose slots stand for something, such as the GPUs of a machine.`,
 		if err := printResize(out, args[0], &size, result); err != nil || !cmd.Flags().Changed("wait") {
 			return err
 		}
-		return awaitSize(cmd.Context(), c, args[0], size, wait) // ctx would end after a minute
+		if result.HolderCount > size {
+			cli.PrintLine(cmd.ErrOrStderr(), fmt.Sprintf("lkactor: waiting up to %v for %s to end",
+				wait, english.Plural(int(result.HolderCount-size), "job", "")))
+		}
+		return awaitSize(cmd, c, args[0], size, wait)
 	})
 }
 
-// awaitSize waits until a pool has at most size holders.
-func awaitSize(ctx context.Context, c *client.Client, lock string, size uint32, wait time.Duration) error {
+// awaitSize waits until a pool has at most size holders. It takes cmd instead of the context that
+// [cli.ClientCommand] provides, because that context ends after a minute.
+func awaitSize(cmd *cobra.Command, c *client.Client, lock string, size uint32, wait time.Duration) error {
 	deadline := time.Now().Add(wait)
-	ctx, cancel := context.WithDeadline(ctx, deadline.Add(lastPollTimeout))
+	ctx, cancel := context.WithDeadline(cmd.Context(), deadline.Add(lastPollTimeout))
 	defer cancel()
 	for {
 		pool, err := c.GetLock(ctx, lock)

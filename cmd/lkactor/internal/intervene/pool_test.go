@@ -7,6 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli/clitest"
@@ -97,7 +99,9 @@ func TestAwaitSize(t *testing.T) {
 				clitest.Resize(t, c, "pool", 1)
 				began := time.Now()
 				result := make(chan error)
-				go func() { result <- awaitSize(t.Context(), c, "pool", 1, test.wait) }()
+				cmd := new(cobra.Command)
+				cmd.SetContext(t.Context())
+				go func() { result <- awaitSize(cmd, c, "pool", 1, test.wait) }()
 				for _, req := range test.requests {
 					time.Sleep(time.Minute - time.Millisecond) // between two polls
 					synctest.Wait()
@@ -110,5 +114,16 @@ func TestAwaitSize(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+func TestAwaitSizeAcceptsFewerHolders(t *testing.T) {
+	f, c := clitest.NewFleet(t)
+	f.AcquireSlot("a", "pool", 3)
+	clitest.Resize(t, c, "pool", 2)
+	cmd := new(cobra.Command)
+	cmd.SetContext(t.Context())
+	if err := awaitSize(cmd, c, "pool", 2, 0); err != nil {
+		t.Error(err)
 	}
 }

@@ -44,7 +44,7 @@ func (f *lockFlags) withLocks(
 
 	onLimit := func(refusal error) {
 		clock.observeLimit(refusal)
-		printer.observeLimit(refusal)
+		printer.observeLimit(refusal, f.verbose)
 	}
 
 	started := false

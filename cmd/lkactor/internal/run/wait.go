@@ -86,7 +86,7 @@ func (w *waitClock) observe(resp *pb.AcquireResponse) {
 
 // observeLimit follows the calls of [client.Job.OnLimit].
 func (w *waitClock) observeLimit(refusal error) {
-	if rejection, _ := errors.AsType[*pb.Error](refusal); rejection.GetQuotaFull() {
+	if isQuotaFull(refusal) {
 		w.enterQueue(0)
 		return
 	}
@@ -100,19 +100,31 @@ const longWait = 3 * time.Second
 // A waitPrinter prints a line about each lock that prolongs a long wait, and another at its end.
 // It prints a lock again if its size has changed, because the earlier line would then mislead.
 type waitPrinter struct {
-	stderr io.Writer
-	start  time.Time
-	locks  []string          // the quoted names of those that it has printed
-	sizes  map[string]string // what it last printed about the size of each
-	limit  bool              // it has printed a line about a quota or an overload
+	stderr   io.Writer
+	start    time.Time
+	locks    []string          // the quoted names of those that it has printed
+	sizes    map[string]string // what it last printed about the size of each
+	quota    bool              // it has printed a line about a quota
+	overload bool              // it has printed a line about an overload
 }
 
-// observeLimit follows the calls of [client.Job.OnLimit].
-func (p *waitPrinter) observeLimit(refusal error) {
-	if !p.limit {
-		p.limit = true
-		cli.PrintLine(p.stderr, fmt.Sprintf("lkactor: waiting, because %v", refusal))
+// observeLimit follows the calls of [client.Job.OnLimit]. An overload is usually brief, so it is
+// reported only if verbose is set.
+func (p *waitPrinter) observeLimit(refusal error, verbose bool) {
+	switch full := isQuotaFull(refusal); {
+	case full && !p.quota:
+		p.quota = true
+	case !full && !p.overload && verbose:
+		p.overload = true
+	default:
+		return
 	}
+	cli.PrintLine(p.stderr, fmt.Sprintf("lkactor: waiting, because %v", refusal))
+}
+
+func isQuotaFull(err error) bool {
+	rejection, _ := errors.AsType[*pb.Error](err)
+	return rejection.GetQuotaFull()
 }
 
 // observe follows the calls of [client.OnWait].

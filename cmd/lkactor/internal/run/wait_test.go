@@ -12,6 +12,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -173,5 +174,29 @@ func TestOverloadedServiceIsAReasonToWait(t *testing.T) {
 				wantEqual(t, "time", h.elapsed().Truncate(time.Second), test.took)
 			})
 		})
+	}
+}
+
+func TestShortWaitForAQuotaIsNotExtended(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		c := h.connect(func(context.Context, *pb.Request) (*pb.Response, error) {
+			return access.QuotaFullError("sessions", 1).Response(), nil
+		})
+		_, err := h.acquire(c, "--lock L --wait 5s")
+		wantExit(t, err, cli.ExitUnavailable, "sessions quota")
+		wantEqual(t, "time", h.elapsed(), 5*time.Second)
+	})
+}
+
+func TestEachKindOfLimitIsReportedOnce(t *testing.T) {
+	for verbose, overloads := range map[bool]int{false: 0, true: 1} {
+		var stderr strings.Builder
+		p := waitPrinter{stderr: &stderr}
+		for range 2 {
+			p.observeLimit(pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "overloaded"), verbose)
+			p.observeLimit(access.QuotaFullError("sessions", 1), verbose)
+		}
+		wantEqual(t, "lines about the overload", strings.Count(stderr.String(), "overloaded"), overloads)
+		wantEqual(t, "lines about the quota", strings.Count(stderr.String(), "sessions quota"), 1)
 	}
 }
