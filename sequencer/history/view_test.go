@@ -13,6 +13,7 @@ func TestViewerSeesItsLocksAndNothingElse(t *testing.T) {
 	forEachHistory(t, func(t *testing.T, s *service, dirs []string) {
 		for _, req := range []*pb.ReadHistoryRequest{
 			{}, {Problems: true}, {Lock: "blue/0"}, {Lock: "red/0"}, {Client: "blueetl"}, {Client: "id-3"}, {Client: "h"},
+			{SessionPrefix: "blue"}, {SessionPrefix: "red"},
 		} {
 			if got := text(search(t, req, viewer("eve", "red/"), dirs...).Events); strings.Contains(got, "blue") {
 				t.Errorf("%v: got\n%s", req, got)
@@ -26,6 +27,31 @@ func TestViewerSeesItsLocksAndNothingElse(t *testing.T) {
 			t.Error("the viewer has missed events of its locks")
 		}
 	})
+}
+
+func TestSessionPrefixSelectsOnlyThoseSessions(t *testing.T) {
+	s, members, dirs := newService(t, 1)
+	job := s.open("blue", `run"1/job`, time.Hour)
+	s.lock(s.open("blue", `run"2/job`, time.Hour), "red/1")
+	s.lock(job, "red/0")
+	s.lock(job, "blue/0")
+	s.acquire(s.open("blue", "waiter", time.Hour), &pb.AcquireRequest{Lock: "red/0"})
+	members[0].EndFile()
+	s.send("blue", &pb.CloseSessionRequest{SessionId: job})
+	must(t, members[0].Stop())
+
+	for prefix, want := range map[string]string{
+		"":     "SESSION_OPENED, GRANTED red/0, GRANTED blue/0, LEASE_ENDED blue/0, LEASE_ENDED red/0, SESSION_ENDED",
+		"red/": "SESSION_OPENED, GRANTED red/0, LEASE_ENDED red/0, SESSION_ENDED",
+	} {
+		var got []string
+		for _, e := range search(t, &pb.ReadHistoryRequest{SessionPrefix: `run"1/`}, viewer("eve", prefix), dirs...).Events {
+			got = append(got, strings.TrimSpace(strings.TrimPrefix(e.Type.String(), "EVENT_TYPE_")+" "+e.Lock))
+		}
+		if strings.Join(got, ", ") != want {
+			t.Errorf("a viewer of %q got %q, want %s", prefix, got, want)
+		}
+	}
 }
 
 func TestViewerSeesTheSessionsOnItsLocks(t *testing.T) {

@@ -458,10 +458,12 @@ type ReadHistoryRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	From  *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=from,proto3" json:"from,omitempty"`
 	To    *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=to,proto3" json:"to,omitempty"`
-	// Of the following three fields, only the first one that is set applies.
+	// Of the following four fields, only the first one that is set applies.
 	Lock string `protobuf:"bytes,5,opt,name=lock,proto3" json:"lock,omitempty"`
 	// A session's name, NAME#AGE, either one with @HOST, or its ID.
 	Client string `protobuf:"bytes,6,opt,name=client,proto3" json:"client,omitempty"`
+	// Select the sessions whose names begin with this, but not the other events of their locks.
+	SessionPrefix string `protobuf:"bytes,9,opt,name=session_prefix,json=sessionPrefix,proto3" json:"session_prefix,omitempty"`
 	// Select expiries, revocations, rejected requests and waits.
 	Problems bool `protobuf:"varint,7,opt,name=problems,proto3" json:"problems,omitempty"`
 	// Return only what is needed for the leases, requests and minimum holds during the period.
@@ -524,6 +526,13 @@ func (x *ReadHistoryRequest) GetLock() string {
 func (x *ReadHistoryRequest) GetClient() string {
 	if x != nil {
 		return x.Client
+	}
+	return ""
+}
+
+func (x *ReadHistoryRequest) GetSessionPrefix() string {
+	if x != nil {
+		return x.SessionPrefix
 	}
 	return ""
 }
@@ -1315,12 +1324,13 @@ const file_lkactor_v1_admin_proto_rawDesc = "" +
 	"\x0e_previous_size\"\x0f\n" +
 	"\rBackupRequest\"$\n" +
 	"\x0eBackupResponse\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\"\xfa\x01\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"\xa1\x02\n" +
 	"\x12ReadHistoryRequest\x12.\n" +
 	"\x04from\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04from\x12*\n" +
 	"\x02to\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x02to\x12\x12\n" +
 	"\x04lock\x18\x05 \x01(\tR\x04lock\x12\x16\n" +
-	"\x06client\x18\x06 \x01(\tR\x06client\x12\x1a\n" +
+	"\x06client\x18\x06 \x01(\tR\x06client\x12%\n" +
+	"\x0esession_prefix\x18\t \x01(\tR\rsessionPrefix\x12\x1a\n" +
 	"\bproblems\x18\a \x01(\bR\bproblems\x12\x1d\n" +
 	"\n" +
 	"state_only\x18\b \x01(\bR\tstateOnlyJ\x04\b\x01\x10\x02J\x04\b\x02\x10\x03R\x06memberR\rfirst_command\"\xa2\x02\n" +
