@@ -257,6 +257,9 @@ func (c *Chart) newBar(e *trace.Event, text string) *bar {
 		lock:   e.Lock,
 	}
 	b.Label = fmt.Sprintf("%s holds token %d", b.Client, e.Token)
+	if e.Slot != nil {
+		b.Label = fmt.Sprintf("%s holds slot %d, token %d", b.Client, *e.Slot, e.Token)
+	}
 	if b.Wait {
 		b.Label = b.Client + " waits"
 		if e.SetSize > 0 {
@@ -304,7 +307,7 @@ type layout struct {
 	Wall    bool     `json:"wall"` // times are Unix times
 	From    float64  `json:"from"`
 	To      float64  `json:"to"`
-	Lanes   []*lane  `json:"lanes"`   // the service, if it has a lane, and the locks in name order
+	Lanes   []*lane  `json:"lanes"`   // the service, if it has a lane, and the locks, most waiting first
 	Symbols []symbol `json:"symbols"` // those in use
 }
 
@@ -340,7 +343,7 @@ func (c *Chart) layout() (*layout, error) {
 		used[trace.Stalled] = service.Bars != nil
 		used[trace.LeaderChanged] = service.Markers != nil
 	}
-	for _, lock := range slices.Sorted(maps.Keys(c.lanes)) {
+	for _, lock := range c.locksByWaiting(out.From) {
 		l := c.lanes[lock]
 		l.Bars = append(l.Bars, c.sizeBars(lock, out)...)
 		l.assignRows()
@@ -363,6 +366,22 @@ func (c *Chart) layout() (*layout, error) {
 		return !used[s.Kind]
 	})
 	return out, nil
+}
+
+// locksByWaiting returns the locks that have a lane, ordered by their total waiting time since
+// from, and then by name. A large chart thus opens on the locks that mattered.
+func (c *Chart) locksByWaiting(from float64) []string {
+	waited := make(map[string]float64)
+	for lock, l := range c.lanes {
+		for _, b := range l.Bars {
+			if b.Wait {
+				waited[lock] += b.To - max(b.From, from)
+			}
+		}
+	}
+	return slices.SortedFunc(maps.Keys(c.lanes), func(a, b string) int {
+		return cmp.Or(cmp.Compare(waited[b], waited[a]), cmp.Compare(a, b))
+	})
 }
 
 // serviceLane returns the lane for the outages that overlap the period of out. It extends the

@@ -53,6 +53,21 @@ func TestLayout(t *testing.T) {
 	}
 }
 
+func TestLanesWithTheMostWaitingComeFirst(t *testing.T) {
+	l, err := chartOf(t, `[["acquire",0,"h","a",50], ["acquire",0,"h","b",50], ["acquire",0,"h","d",50],
+		["acquire",0,"g","c",5], ["acquire",1,"w1","c",9], ["acquire",2,"w2","d",9], ["release",20,"h","d"]]`).layout()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var got []string
+	for _, lane := range l.Lanes {
+		got = append(got, lane.Name)
+	}
+	if want := []string{"d", "c", "a", "b"}; !slices.Equal(got, want) {
+		t.Errorf("got the lanes %q, want %q", got, want)
+	}
+}
+
 func TestLegendExplainsSharedLeases(t *testing.T) {
 	for log, want := range map[string]bool{
 		`[["acquire",0,"r","L",5,"shared"]]`:                          true,

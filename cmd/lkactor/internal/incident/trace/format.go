@@ -28,11 +28,13 @@ func describeSession(c *lease.ClientInfo) string {
 	return text
 }
 
-// describeOptions returns the mode and the arguments of --latest and --once in parentheses, or ""
-// for the defaults.
+// describeOptions returns the slot or mode, and the arguments of --latest and --once in
+// parentheses, or "" for the defaults.
 func (e *Event) describeOptions() string {
 	var options []string
-	if e.Shared {
+	if e.Slot != nil {
+		options = append(options, fmt.Sprintf("slot %d", *e.Slot))
+	} else if e.Shared {
 		options = append(options, "shared")
 	}
 	if e.Latest != 0 {
