@@ -52,7 +52,9 @@ func TestExplainReadsTheLastDayFromTheService(t *testing.T) {
 	sh.run("lkactor explain --at 3d", 1, `^lkactor: the history covers .*\nlkactor: \S+ is before the history, .*\n$`)
 	sh.run("lkactor explain --to 2999-01-01", 0, `granted to "etl"`)
 	sh.run("lkactor explain --to 20h", 0, `granted to "old"`)
-	for _, flags := range []string{"--from 2d", "--from 2d --json", "--from 2d --format svg --title T"} {
+	sh.run("lkactor explain --critical-path et", 0, `\net took 0.0s, with 1 job\.`)
+	sh.run("lkactor explain --critical-path old", 1, `no session .* begins with "old"`)
+	for _, flags := range []string{"--from 2d", "--from 2d --json", "--from 2d --critical-path old", "--from 2d --format svg --title T"} {
 		sh.run("lkactor explain "+flags+" >remote; lkactor explain lkactor.data "+flags+" >local\n"+
 			"diff local remote", 0, "")
 	}

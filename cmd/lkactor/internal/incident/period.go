@@ -100,12 +100,11 @@ func (f *explainFlags) checkLog(log *trace.Log) error {
 // each calls emit for each event, without filtering. It fails if the log does not cover any of the
 // requested time.
 func (f *explainFlags) each(cmd *cobra.Command, log *trace.Log, emit func(*trace.Event) error) error {
-	beginsLater := func() bool { return log.First.Valid && f.to.IsWall() && isAfter(log.First, f.to) }
 	var emitErr error
 	isEmpty := true
 	err := log.Run(cmd.Context(), func(e *trace.Event) error {
 		isEmpty = false
-		if !beginsLater() {
+		if !f.endsBefore(log) {
 			emitErr = emit(e)
 		}
 		return emitErr
@@ -116,7 +115,17 @@ func (f *explainFlags) each(cmd *cobra.Command, log *trace.Log, emit func(*trace
 	if err != nil {
 		return logError(cmd, err)
 	}
+	return f.checkCoverage(log, isEmpty)
+}
 
+// endsBefore reports whether the requested time ends before the log begins.
+func (f *explainFlags) endsBefore(log *trace.Log) bool {
+	return log.First.Valid && f.to.IsWall() && isAfter(log.First, f.to)
+}
+
+// checkCoverage returns an error if log, which has been read, does not cover any of the requested
+// time. It adds a warning if log covers only a part. isEmpty says whether log had no events.
+func (f *explainFlags) checkCoverage(log *trace.Log, isEmpty bool) error {
 	if log.IsHistory() && !log.First.Valid {
 		return cli.Exitf(cli.ExitFailed, "no member has a history that can be read; "+
 			"it has been deleted, or the servers run with --history=false")
@@ -140,7 +149,7 @@ func (f *explainFlags) each(cmd *cobra.Command, log *trace.Log, emit func(*trace
 	case endsEarlier:
 		return cli.Exitf(cli.ExitFailed, "%s is after the history, which covers %s to %s",
 			f.from, log.First, log.Last)
-	case beginsLater():
+	case f.endsBefore(log):
 		return cli.Exitf(cli.ExitFailed, "%s is before the history, which begins at %s", f.to, log.First)
 	case f.from.IsWall() && isAfter(log.First, f.from) && !f.remote:
 		log.Warnings = append(log.Warnings, "the history begins at "+log.First.String())

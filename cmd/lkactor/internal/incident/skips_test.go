@@ -57,20 +57,27 @@ func (r *recorder) markDone(once string, token int64) {
 func (r *recorder) explain(flags string, want ...string) {
 	r.t.Helper()
 	r.member.EndFile()
-	var out strings.Builder
-	cmd := NewExplain()
-	cmd.SetOut(&out)
-	cmd.SetErr(&out)
-	cmd.SetArgs(append(strings.Fields(flags), "--zone=UTC", r.dir))
-	if err := cmd.ExecuteContext(r.t.Context()); err != nil {
+	out, err := runExplain(r.t, append(strings.Fields(flags), r.dir)...)
+	if err != nil {
 		r.t.Fatal(err)
 	}
 	for _, w := range want {
 		text, unwanted := strings.CutPrefix(w, "!")
-		if strings.Contains(out.String(), text) == unwanted {
-			r.t.Errorf("explain %s: want %q, got\n%s", flags, w, &out)
+		if strings.Contains(out, text) == unwanted {
+			r.t.Errorf("explain %s: want %q, got\n%s", flags, w, out)
 		}
 	}
+}
+
+// runExplain returns the standard output and error of the command.
+func runExplain(t *testing.T, args ...string) (string, error) {
+	var out strings.Builder
+	cmd := NewExplain()
+	cmd.SetOut(&out)
+	cmd.SetErr(&out)
+	cmd.SetArgs(append(args, "--zone=UTC"))
+	err := cmd.ExecuteContext(t.Context())
+	return out.String(), err
 }
 
 func TestExplainReplacements(t *testing.T) {

@@ -1,0 +1,148 @@
+package critical
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// A Period is a span of wall-clock time.
+type Period struct {
+	From time.Time `json:"from"`
+	To   time.Time `json:"to"`
+}
+
+func (p Period) length() Seconds { return Seconds(p.To.Sub(p.From)) }
+
+// Seconds is a duration that JSON shows as a number of seconds.
+type Seconds time.Duration
+
+// MarshalJSON implements [json.Marshaler].
+func (s Seconds) MarshalJSON() ([]byte, error) {
+	return strconv.AppendFloat(nil, time.Duration(s).Seconds(), 'f', -1, 64), nil
+}
+
+// A Path is the critical path of a run. Worked, Waits and Between add up to Total.
+type Path struct {
+	Prefix string `json:"prefix"`
+	Period
+	JobCount int `json:"job_count"` // in the whole run
+
+	Total   Seconds `json:"total_seconds"`
+	Worked  Seconds `json:"worked_seconds"`
+	Waits   []Wait  `json:"waits"` // longest first
+	Between Seconds `json:"between_seconds"`
+	Steps   []Step  `json:"path"` // oldest first
+
+	// These say how the period or the history falls short of the whole run.
+	BeganEarlier bool     `json:"began_earlier,omitzero"`
+	OpenJobs     int      `json:"open_jobs,omitzero"` // that had not ended by To
+	Gaps         []Period `json:"gaps,omitzero"`
+}
+
+// A Step is one job of a path. All its time counts as work, except for the time in queues.
+type Step struct {
+	Name      string `json:"client"`
+	SessionID string `json:"session_id"`
+	Period
+	Waited Seconds `json:"waited_seconds"`
+	Worked Seconds `json:"worked_seconds"`
+	Waits  []Wait  `json:"waits"` // longest first
+
+	// AfterLock is the lock that shows that the job depends on the previous step. Guess is set if
+	// there is no such lock. The first step has neither.
+	AfterLock string `json:"after_lock,omitzero"`
+	Guess     bool   `json:"guess,omitzero"`
+
+	stays []wait
+}
+
+// A Wait is the total time in the queue of one lock.
+type Wait struct {
+	Lock    string  `json:"lock"`
+	Seconds Seconds `json:"seconds"`
+}
+
+// Path returns the critical path up to the given time, or nil if the run has no job. The caller
+// must add no events afterwards.
+func (r *Run) Path(until time.Time) *Path {
+	p := &Path{Prefix: r.prefix, OpenJobs: len(r.open)}
+	if p.OpenJobs > 0 {
+		r.finishAll(until)
+	}
+	if len(r.ended) == 0 {
+		return nil
+	}
+	last := r.ended[len(r.ended)-1]
+	p.Period = Period{From: last.at, To: last.at}
+	p.JobCount = len(r.ended)
+	for _, h := range r.ended {
+		if h.job.start.Before(p.From) {
+			p.From = h.job.start
+		}
+	}
+	p.BeganEarlier = slices.ContainsFunc(r.ended, func(h handoff) bool { return h.job.clipped && h.job.start.Equal(p.From) })
+	p.Gaps = slices.DeleteFunc(r.gaps, func(gap Period) bool { return gap.To.Before(p.From) || gap.From.After(p.To) })
+
+	p.Total = p.length()
+	p.Between = p.Total
+	var stays []wait
+	for h := last; h.job != nil; {
+		step := newStep(h.job, h.at)
+		h = cmp.Or(h.job.predecessor, h.job.fallback)
+		step.AfterLock = h.lock
+		step.Guess = h.job != nil && h.lock == ""
+		p.Steps = append(p.Steps, step)
+		p.Worked += step.Worked
+		p.Between -= step.length()
+		stays = append(stays, step.stays...)
+	}
+	slices.Reverse(p.Steps)
+	p.Waits = sumByLock(stays)
+	return p
+}
+
+// newStep returns the step for the part of j until the given time.
+func newStep(j *job, until time.Time) Step {
+	s := Step{Name: j.name, SessionID: j.id, Period: Period{j.start, until}}
+	for _, w := range j.waits {
+		if w.To.After(until) {
+			w.To = until
+		}
+		if w.length() > 0 {
+			s.stays = append(s.stays, w)
+			s.Waited += w.length()
+		}
+	}
+	s.Worked = s.length() - s.Waited
+	s.Waits = sumByLock(s.stays)
+	return s
+}
+
+func sumByLock(stays []wait) []Wait {
+	sums := make(map[string]Wait)
+	for _, w := range stays {
+		sums[w.lock] = Wait{w.lock, sums[w.lock].Seconds + w.length()}
+	}
+	return slices.SortedFunc(maps.Values(sums), func(a, b Wait) int {
+		return cmp.Or(cmp.Compare(b.Seconds, a.Seconds), strings.Compare(a.Lock, b.Lock))
+	})
+}
+
+// LongestWait returns the lock at which one job of the path has waited the longest, and the period
+// from its first to its last stay in that queue. The lock is empty if no job has waited.
+func (p *Path) LongestWait() (lock string, period Period) {
+	var longest Seconds
+	for _, s := range p.Steps {
+		if len(s.Waits) == 0 || s.Waits[0].Seconds <= longest {
+			continue
+		}
+		lock, longest = s.Waits[0].Lock, s.Waits[0].Seconds
+		stays := slices.DeleteFunc(slices.Clone(s.stays), func(w wait) bool { return w.lock != lock })
+		period = Period{stays[0].From, stays[len(stays)-1].To}
+	}
+	return lock, period
+}

@@ -1,0 +1,212 @@
+// Package critical finds the critical path of a run in a history. A run is the sessions whose names
+// begin with a prefix, and its critical path is the chain of jobs that determined when it ended.
+//
+// The service does not know which jobs depend on which, but their locks reveal it. A job that needs
+// a lock which an earlier job of its run has held exclusively most likely depends on that job. The
+// path therefore begins at the job that ended last, and goes back from each job to its predecessor:
+//
+//  1. That is the job that held one of its locks exclusively, and ended last before the job's
+//     session opened. A job that was still running then counts up to its release of that lock.
+//     Semaphores create no dependency.
+//  2. An earlier job with the same name takes precedence if it ended later. That is a guess, which
+//     covers a retry after a timeout.
+//  3. Otherwise it is the job that ended last before the session opened. That guess covers a script
+//     of sequential steps.
+package critical
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// A Run collects the jobs of one run. Its memory grows only with the events of those jobs.
+type Run struct {
+	// From is the start of the period of interest. Earlier time does not count, and jobs that ended
+	// earlier are forgotten. It must be set before the first event.
+	From time.Time
+
+	prefix string
+	events int       // counts the events, which orders those that share a timestamp
+	now    time.Time // of the latest event; it never decreases, even if a leader's clock is behind
+	open   map[string]*job
+
+	ended   []handoff            // one for each job that has ended
+	writers map[string][]handoff // by lock, oldest first
+	retries map[string]handoff   // by name: the latest job, unless it has held an exclusive lock
+	gaps    []Period
+}
+
+// A job is one session of a run.
+type job struct {
+	name, id   string
+	start, end time.Time
+	opened     int  // the number of its first event
+	clipped    bool // it began before the period, or before the history
+
+	waits   []wait
+	waiting wait            // has no lock unless the job is in a queue
+	written map[string]bool // the locks that it has held exclusively
+
+	// predecessor follows steps 1 and 2 of the package comment, and fallback follows step 3.
+	predecessor, fallback handoff
+}
+
+// A wait is one stay in a queue.
+type wait struct {
+	lock string
+	Period
+}
+
+// A handoff is a moment from which later jobs can depend on a job. The zero value is none.
+type handoff struct {
+	job   *job
+	event int
+	at    time.Time
+	lock  string // that the job has written, or empty for a guess
+}
+
+// NewRun returns an empty run of the sessions whose names begin with prefix.
+func NewRun(prefix string) *Run {
+	return &Run{
+		prefix:  prefix,
+		open:    make(map[string]*job),
+		writers: make(map[string][]handoff),
+		retries: make(map[string]handoff),
+	}
+}
+
+// Add applies the next event of the history. It ignores the events of other sessions.
+func (r *Run) Add(e *pb.Event) {
+	if e.Type == pb.EventType_EVENT_TYPE_GAP {
+		r.addGap(e)
+		return
+	}
+	if !isProgress(e.Type) || !strings.HasPrefix(e.Session.GetName(), r.prefix) {
+		return
+	}
+	r.events++
+	isEarly := e.Time.AsTime().Before(r.From)
+	r.now = latest(r.now, r.From, e.Time.AsTime())
+	j := r.open[e.Session.Id]
+	if j == nil {
+		j = r.begin(e.Session)
+		j.clipped = isEarly || e.Repeated
+	}
+
+	switch e.Type {
+	case pb.EventType_EVENT_TYPE_QUEUED:
+		r.need(j, e)
+		j.endWait(r.now)
+		j.waiting = wait{e.Lock, Period{From: r.now}}
+	case pb.EventType_EVENT_TYPE_GRANTED:
+		r.need(j, e)
+		if e.Lock == j.waiting.lock { // a set can take other locks while it is still queued
+			j.endWait(r.now)
+		}
+		if e.Mode == pb.Mode_MODE_EXCLUSIVE {
+			j.written[e.Lock] = true
+		}
+	case pb.EventType_EVENT_TYPE_WITHDRAWN:
+		j.endWait(r.now)
+	case pb.EventType_EVENT_TYPE_LEASE_ENDED:
+		switch {
+		case e.Cause == pb.Cause_CAUSE_CANCELED: // the job never used the lease
+			delete(j.written, e.Lock)
+		case e.Cause == pb.Cause_CAUSE_RELEASED && j.written[e.Lock] && !isEarly:
+			r.writers[e.Lock] = append(r.writers[e.Lock], handoff{j, r.events, r.now, e.Lock})
+		}
+	case pb.EventType_EVENT_TYPE_SESSION_ENDED:
+		r.finish(j, isEarly)
+	}
+}
+
+// isProgress reports whether events of this type show what an open session is doing. Others, such
+// as the end of a minimum hold, can name a session that has ended.
+func isProgress(t pb.EventType) bool {
+	switch t {
+	case pb.EventType_EVENT_TYPE_SESSION_OPENED, pb.EventType_EVENT_TYPE_SESSION_ENDED,
+		pb.EventType_EVENT_TYPE_QUEUED, pb.EventType_EVENT_TYPE_WITHDRAWN,
+		pb.EventType_EVENT_TYPE_GRANTED, pb.EventType_EVENT_TYPE_LEASE_ENDED:
+		return true
+	}
+	return false
+}
+
+func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
+
+func (r *Run) begin(session *pb.SessionInfo) *job {
+	j := &job{name: session.Name, id: session.Id, start: r.now, opened: r.events, written: make(map[string]bool)}
+	j.predecessor = r.retries[j.name]
+	if n := len(r.ended); n > 0 {
+		j.fallback = r.ended[n-1]
+	}
+	r.open[j.id] = j
+	return j
+}
+
+// need notes that j has asked for the lock of e, which may reveal a later predecessor.
+func (r *Run) need(j *job, e *pb.Event) {
+	if e.Limit > 0 {
+		return
+	}
+	writers := r.writers[e.Lock]
+	n, _ := slices.BinarySearchFunc(writers, j.opened, func(h handoff, event int) int { return cmp.Compare(h.event, event) })
+	if n > 0 && writers[n-1].event > j.predecessor.event {
+		j.predecessor = writers[n-1]
+	}
+}
+
+func (j *job) endWait(at time.Time) {
+	if j.waiting.lock != "" && at.After(j.waiting.From) {
+		j.waiting.To = at
+		j.waits = append(j.waits, j.waiting)
+	}
+	j.waiting = wait{}
+}
+
+// finish ends j. If that is before the period, it also forgets j.
+func (r *Run) finish(j *job, isEarly bool) {
+	delete(r.open, j.id)
+	if isEarly {
+		return
+	}
+	j.endWait(r.now)
+	j.end = r.now
+	end := handoff{job: j, event: r.events, at: r.now}
+	r.ended = append(r.ended, end)
+	delete(r.retries, j.name)
+	if len(j.written) == 0 {
+		r.retries[j.name] = end
+	}
+	for lock := range j.written {
+		end.lock = lock
+		r.writers[lock] = append(r.writers[lock], end)
+	}
+	j.written = nil
+}
+
+// finishAll ends the open jobs. The oldest ends last, because it explains the most time.
+func (r *Run) finishAll(at time.Time) {
+	r.now = latest(r.now, at)
+	var jobs []*job
+	for _, j := range r.open {
+		jobs = append(jobs, j)
+	}
+	slices.SortFunc(jobs, func(a, b *job) int { return cmp.Compare(b.opened, a.opened) })
+	for _, j := range jobs {
+		r.events++
+		r.finish(j, at.Before(r.From))
+	}
+}
+
+// addGap ends all jobs at a gap. The history repeats the leases and requests that outlast it.
+func (r *Run) addGap(e *pb.Event) {
+	gap := Period{From: cmp.Or(e.Since, e.Time).AsTime(), To: e.Time.AsTime()}
+	r.finishAll(gap.From)
+	r.now = latest(r.now, gap.To)
+	r.gaps = append(r.gaps, gap)
+}
