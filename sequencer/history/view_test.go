@@ -32,7 +32,7 @@ func TestViewerSeesItsLocksAndNothingElse(t *testing.T) {
 func TestSessionPrefixSelectsOnlyThoseSessions(t *testing.T) {
 	s, members, dirs := newService(t, 1)
 	job := s.open("blue", `run"1/job`, time.Hour)
-	s.lock(s.open("blue", `run"2/job`, time.Hour), "red/1")
+	s.lock(s.open("blue", `run-run"1/job`, time.Hour), "red/1")
 	s.lock(job, "red/0")
 	s.lock(job, "blue/0")
 	s.acquire(s.open("blue", "waiter", time.Hour), &pb.AcquireRequest{Lock: "red/0"})

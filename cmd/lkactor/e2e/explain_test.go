@@ -75,11 +75,13 @@ const forgottenPause = `{"tick":{"wallTime":%q}}
 func TestExplainFindsAnOldPauseThroughTheService(t *testing.T) {
 	t.Parallel()
 	sh := newShell(t)
-	sh.serve("--history=false")
+	_, address := sh.serve("--history=false")
 	start := time.Now().Add(-30 * time.Hour).Format(time.RFC3339)
 	check(t, record(filepath.Join(sh.dir, "recorded"), fmt.Sprintf(forgottenPause, start)))
 	sh.adoptHistory("recorded", "lkactor.data")
 
+	sh.run("lkactor explain --critical-path etl --server "+address+" | tail -n 1 >next; cat next; unset LKACTOR_SERVER; . ./next",
+		0, `(?s)--server .* --lock P .*paused by user "ops"`)
 	sh.run("lkactor explain --at 1h", 0, `P:\n  paused by user "ops" at `)
 	sh.run("lkactor explain --client etl", 0, `queued at position 1 \(shared\); paused by user "ops"`)
 	sh.run("lkactor explain --problems", 0, `10s of that during the pause that began at .*by user "ops"`)

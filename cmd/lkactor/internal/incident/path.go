@@ -1,11 +1,13 @@
 package incident
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
@@ -21,20 +23,17 @@ func (f *explainFlags) writePath(cmd *cobra.Command, log *trace.Log, w io.Writer
 	}
 	run := critical.NewRun(f.prefix)
 	isEmpty := true
-	passed := false
+	isPastEnd := false
 	err := log.ReadHistory(cmd.Context(), func(e *pb.Event) {
 		isEmpty = false
-		// After a gap, the history repeats older events, so ignore everything after the first later one.
-		at := trace.Time{Wall: e.Time.AsTime(), Valid: true}
-		if e.Type == pb.EventType_EVENT_TYPE_GAP && e.Since != nil {
-			at.Wall = e.Since.AsTime()
-		}
-		passed = passed || isAfter(at, f.to)
-		if !passed {
+		// After a gap, the history repeats older events, so ignore everything from the first event
+		// after --to. A gap that contains --to still counts.
+		if !isPastEnd && !f.isAfterEnd(cmp.Or(gapStart(e), e.Time)) {
 			start, _ := f.period(log)
-			run.From = start.Wall
+			run.From = start.Wall.In(log.Zone)
 			run.Add(e)
 		}
+		isPastEnd = isPastEnd || f.isAfterEnd(e.Time)
 	})
 	if err != nil {
 		return logError(cmd, err)
@@ -43,26 +42,45 @@ func (f *explainFlags) writePath(cmd *cobra.Command, log *trace.Log, w io.Writer
 		return err
 	}
 
+	start, _ := f.period(log)
 	end := log.Last
 	if isAfter(end, f.to) {
 		end = f.to
 	}
+	if isBefore(end, start) { // an idle server records nothing
+		end = start
+	}
 	path := run.Path(end.Wall)
 	if path == nil {
-		start, _ := f.period(log)
-		return cli.Exitf(cli.ExitFailed, "from %s to %s, no session that you may see had a name that begins with %s\n"+
-			"Check the prefix, or choose another period with --from and --to.", start, end, escape.Quoted(f.prefix))
+		advice := "Check the prefix, or choose another period with --from and --to."
+		if len(run.Gaps) > 0 {
+			advice += " The run may also lie in a gap of the history."
+		}
+		return cli.Exitf(cli.ExitFailed, "from %s to %s, no session that you may see had a name that begins with %s\n%s",
+			start, end, escape.Quoted(f.prefix), advice)
 	}
 	if f.json {
 		return cli.WriteJSON(w, path)
 	}
-	_, err = io.WriteString(w, path.Text(log.Zone)+suggestWait(cmd, log, path))
+	_, err = io.WriteString(w, path.Text()+suggestWait(cmd, path))
 	return err
 }
 
-// suggestWait returns a line with the command that explains the longest wait of a path, or "".
-func suggestWait(cmd *cobra.Command, log *trace.Log, path *critical.Path) string {
-	lock, period := path.LongestWait()
+func (f *explainFlags) isAfterEnd(t *timestamppb.Timestamp) bool {
+	return isAfter(trace.Time{Wall: t.AsTime(), Valid: true}, f.to)
+}
+
+// gapStart returns nil unless e is a gap with a known start.
+func gapStart(e *pb.Event) *timestamppb.Timestamp {
+	if e.Type != pb.EventType_EVENT_TYPE_GAP {
+		return nil
+	}
+	return e.Since
+}
+
+// suggestWait returns lines with the command that explains the longest wait of a path, or "".
+func suggestWait(cmd *cobra.Command, path *critical.Path) string {
+	job, lock, period := path.LongestWait()
 	if lock == "" {
 		return ""
 	}
@@ -70,8 +88,13 @@ func suggestWait(cmd *cobra.Command, log *trace.Log, path *critical.Path) string
 	if source := cmd.Flags().Arg(0); source != "" {
 		command += " " + cli.ShellWord(source, "LOG")
 	}
-	from := trace.Time{Wall: period.From.In(log.Zone), Valid: true}
-	to := trace.Time{Wall: period.To.In(log.Zone), Valid: true}
-	return fmt.Sprintf("\nTo explain the longest wait, run:\n  %s --lock %s --from %s --to %s\n",
-		command, cli.ShellWord(lock, "LOCK"), from, to)
+	for _, name := range []string{"server", "api-key-file", "ca", "cert", "key"} {
+		if flag := cmd.Flags().Lookup(name); flag.Changed {
+			command += fmt.Sprintf(" --%s %s", name, cli.ShellWord(flag.Value.String(), "VALUE"))
+		}
+	}
+	from := trace.Time{Wall: period.From, Valid: true}
+	to := trace.Time{Wall: period.To, Valid: true}
+	return fmt.Sprintf("\nTo see who held %s while %s waited, run:\n  %s --lock %s --from %s --to %s\n",
+		escape.Terminal(lock), escape.Terminal(job), command, cli.ShellWord(lock, "LOCK"), from, to)
 }

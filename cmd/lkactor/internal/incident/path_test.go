@@ -84,7 +84,7 @@ run/merge     0.0s     3.0s                                     ███
 
 This covers 2026-03-01 03:00:00 to 2026-03-01 03:00:24. The order of the jobs is inferred from their locks.
 
-To explain the longest wait, run:
+To see who held pool while run/align waited, run:
   lkactor explain `+s.dir+` --lock pool --from 2026-03-01T03:00:13.000Z --to 2026-03-01T03:00:19.000Z
 `)
 	s.explain("--lock pool --from 2026-03-01T03:00:13.000Z --to 2026-03-01T03:00:19.000Z", `"run/align" queued`, `granted to "run/align"`)
@@ -98,7 +98,7 @@ func TestCriticalPathOfAPartOfARun(t *testing.T) {
 		"took 9.0s, with 2 jobs", "4.0s  44%  waiting for pool", "began earlier", "!in progress")
 	s.explain("--critical-path run/ --from 2026-03-01T03:00:12.5Z", "took 11.0s, with 2 jobs", "!began earlier")
 	s.explain("--critical-path run/ --to 2026-03-01T03:00:15Z",
-		"has taken 15.0s, with 4 jobs", "2.0s  13%  waiting for pool", "in progress then: 1 job had", "!began earlier")
+		"has taken 15.0s, with 4 jobs", "2.0s  13%  waiting for pool", "in progress at that time: 1 job had", "!began earlier")
 }
 
 func TestCriticalPathOfARunInProgressFollowsItsOldestJob(t *testing.T) {
@@ -129,7 +129,50 @@ func TestCriticalPathInAnIncompleteHistory(t *testing.T) {
 	s.member.Start()
 	s.ask("run/c", claims("A")...)
 	s.end("run/c", 2)
-	s.explain("--critical-path run/", "took 18.0s", "10.0s  56%  between jobs", "gap until 2026-03-01 03:00:26", "!in progress")
+	s.explain("--critical-path run/", "took 18.0s", "10.0s  56%  between jobs", "gap from 2026-03-01 03:00:16 to 2026-03-01 03:00:26",
+		"!in progress", "!Go client")
+}
+
+func TestCriticalPathMentionsAGapThatMayHideJobs(t *testing.T) {
+	s := newScript(t)
+	s.ask("run/a", claims("A")...)
+	s.end("run/a", 5)
+	s.pass(1)
+	s.ask("other", claims("B")...)
+	s.member.Stop()
+	s.ask("run/b", claims("A")...)
+	s.end("run/b", 600)
+	s.member.Start()
+	s.end("other", 1)
+	s.explain("--critical-path run/", "took 5.0s", "has a gap")
+	s.explain("--critical-path other --to 2026-03-01T03:05:00Z", "with 1 job", "has a gap")
+	s.explain("--critical-path other --to 2026-03-01T03:00:06Z", "with 1 job")
+	if _, err := runExplain(t, "--critical-path", "run/b", s.dir); err == nil || !strings.Contains(err.Error(), "in a gap") {
+		t.Errorf("got error %v, want one that mentions the gap", err)
+	}
+}
+
+func TestCriticalPathCountsAWaitThatBeganBeforeTheHistory(t *testing.T) {
+	s := newScript(t)
+	s.member.Stop()
+	s.ask("other", claims("M")...)
+	s.ask("run/job", claims("A", "Z")...)
+	s.ask("run/job", claims("M")...)
+	s.member.Start()
+	s.end("other", 3)
+	s.end("run/job", 1)
+	s.explain("--critical-path run/", "3.0s  75%  waiting for M", "began earlier", "!has a gap")
+}
+
+func TestTimelineRanksOnlyTheWaitingInItsPeriod(t *testing.T) {
+	s := newScript(t)
+	s.ask("holder", claims("early", "late")...)
+	s.ask("a", claims("early")...)
+	s.pass(100)
+	s.ask("b", claims("late")...)
+	s.end("a", 1)
+	s.end("b", 10)
+	s.explain("--format html --from 2026-03-01T03:01:40Z", `"lanes":[{"name":"late"`)
 }
 
 func TestCriticalPathGuessesTheOrderOfUnrelatedSteps(t *testing.T) {
@@ -140,8 +183,8 @@ func TestCriticalPathGuessesTheOrderOfUnrelatedSteps(t *testing.T) {
 		s.end(name, 1+i)
 	}
 	s.explain("--critical-path run/", "took 3m30s, with 20 jobs. Its critical path has 20", "100%  working",
-		"!run/e", "run/f ?", "run/t ?", "? marks a guess", "only the 15 longest", "!To explain")
-	s.explain("--critical-path run/ --json", `"client":"run/a"`, `"guess":true`)
+		"!run/e", "run/f ?", "run/t ?", "? marks a guess", "the 15 longest", "!To see")
+	s.explain("--critical-path run/ --json", `"client":"run/a"`, `"guess":true`, `"waits":[]`, "!null")
 }
 
 func TestCriticalPathIgnoresSemaphores(t *testing.T) {
@@ -214,14 +257,14 @@ func TestCriticalPathCountsEachQueueOfASet(t *testing.T) {
 
 func TestCriticalPathSumsTheMinorWaits(t *testing.T) {
 	s := newScript(t)
-	for i, seconds := range []int{90, 4, 3, 3} {
+	for i, seconds := range []int{80, 10, 5, 3, 2} {
 		lock := string(rune('A' + i))
 		s.ask(lock, claims(lock)...)
 		s.ask("run/job", claims(lock)...)
 		s.end(lock, seconds)
 	}
 	s.end("run/job", 0)
-	s.explain("--critical-path run/", "1m30s  90%  waiting for A", "10.0s  10%  waiting for 3 other locks")
+	s.explain("--critical-path run/", "1m20s  80%  waiting for A", "waiting for C", "5.0s   5%  waiting for 2 other locks")
 }
 
 func TestCriticalPathOfTwoRunsSuggestsAPeriod(t *testing.T) {
@@ -231,7 +274,7 @@ func TestCriticalPathOfTwoRunsSuggestsAPeriod(t *testing.T) {
 		s.end(id, 1)
 		s.pass(1000)
 	}
-	s.explain("--critical-path run/", "select one with --from and --to", "client's backlog")
+	s.explain("--critical-path run/", "select one with --from and --to", "holding it")
 }
 
 func TestCriticalPathErrors(t *testing.T) {
@@ -246,7 +289,7 @@ func TestCriticalPathErrors(t *testing.T) {
 		{"--critical-path nightly/ " + s.dir, cli.ExitFailed, `begins with "nightly/"`},
 		{"--critical-path run/ --to 2026-02-01 " + s.dir, cli.ExitFailed, "before the history"},
 		{"--critical-path run/ " + plainLog, cli.ExitUsage, "a plain log has no sessions"},
-		{"--critical-path run/ --format svg " + s.dir, cli.ExitUsage, "cannot draw"},
+		{"--critical-path run/ --format svg " + s.dir, cli.ExitUsage, "or a timeline"},
 		{"--critical-path run/ --lock A " + s.dir, cli.ExitUsage, "cannot be combined"},
 		{"--critical-path= " + s.dir, cli.ExitUsage, "such as nightly/"},
 	} {

@@ -40,7 +40,7 @@ type Path struct {
 	// These say how the period or the history falls short of the whole run.
 	BeganEarlier bool     `json:"began_earlier,omitzero"`
 	OpenJobs     int      `json:"open_jobs,omitzero"` // that had not ended by To
-	Gaps         []Period `json:"gaps,omitzero"`
+	Gaps         []Period `json:"gaps,omitzero"`      // also outside Period, because they may hide jobs
 }
 
 // A Step is one job of a path. All its time counts as work, except for the time in queues.
@@ -69,7 +69,7 @@ type Wait struct {
 // Path returns the critical path up to the given time, or nil if the run has no job. The caller
 // must add no events afterwards.
 func (r *Run) Path(until time.Time) *Path {
-	p := &Path{Prefix: r.prefix, OpenJobs: len(r.open)}
+	p := &Path{Prefix: r.prefix, OpenJobs: len(r.open), Gaps: r.Gaps}
 	if p.OpenJobs > 0 {
 		r.finishAll(until)
 	}
@@ -85,7 +85,6 @@ func (r *Run) Path(until time.Time) *Path {
 		}
 	}
 	p.BeganEarlier = slices.ContainsFunc(r.ended, func(h handoff) bool { return h.job.clipped && h.job.start.Equal(p.From) })
-	p.Gaps = slices.DeleteFunc(r.gaps, func(gap Period) bool { return gap.To.Before(p.From) || gap.From.After(p.To) })
 
 	p.Total = p.length()
 	p.Between = p.Total
@@ -127,22 +126,26 @@ func sumByLock(stays []wait) []Wait {
 	for _, w := range stays {
 		sums[w.lock] = Wait{w.lock, sums[w.lock].Seconds + w.length()}
 	}
-	return slices.SortedFunc(maps.Values(sums), func(a, b Wait) int {
+	waits := slices.AppendSeq([]Wait{}, maps.Values(sums)) // not nil, which would be null in JSON
+	slices.SortFunc(waits, func(a, b Wait) int {
 		return cmp.Or(cmp.Compare(b.Seconds, a.Seconds), strings.Compare(a.Lock, b.Lock))
 	})
+	return waits
 }
 
-// LongestWait returns the lock at which one job of the path has waited the longest, and the period
-// from its first to its last stay in that queue. The lock is empty if no job has waited.
-func (p *Path) LongestWait() (lock string, period Period) {
+// LongestWait returns the job and the lock of the path's longest wait, and the period from that
+// job's first to its last stay in the lock's queue. The lock is empty if no job has waited.
+func (p *Path) LongestWait() (job, lock string, period Period) {
 	var longest Seconds
 	for _, s := range p.Steps {
 		if len(s.Waits) == 0 || s.Waits[0].Seconds <= longest {
 			continue
 		}
-		lock, longest = s.Waits[0].Lock, s.Waits[0].Seconds
+		job = s.Name
+		lock = s.Waits[0].Lock
+		longest = s.Waits[0].Seconds
 		stays := slices.DeleteFunc(slices.Clone(s.stays), func(w wait) bool { return w.lock != lock })
 		period = Period{stays[0].From, stays[len(stays)-1].To}
 	}
-	return lock, period
+	return job, lock, period
 }

@@ -8,14 +8,15 @@
 //  1. That is the job that held one of its locks exclusively, and ended last before the job's
 //     session opened. A job that was still running then counts up to its release of that lock.
 //     Semaphores create no dependency.
-//  2. An earlier job with the same name takes precedence if it ended later. That is a guess, which
-//     covers a retry after a timeout.
+//  2. An earlier job with the same name takes precedence if it ended later and never held an
+//     exclusive lock. That guess covers a retry after a timeout.
 //  3. Otherwise it is the job that ended last before the session opened. That guess covers a script
 //     of sequential steps.
 package critical
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -26,8 +27,10 @@ import (
 // A Run collects the jobs of one run. Its memory grows only with the events of those jobs.
 type Run struct {
 	// From is the start of the period of interest. Earlier time does not count, and jobs that ended
-	// earlier are forgotten. It must be set before the first event.
+	// earlier are forgotten. It must be set before the first event. Its zone is that of all results.
 	From time.Time
+	// Gaps are the parts of that period that are missing from the history.
+	Gaps []Period
 
 	prefix string
 	events int       // counts the events, which orders those that share a timestamp
@@ -37,15 +40,14 @@ type Run struct {
 	ended   []handoff            // one for each job that has ended
 	writers map[string][]handoff // by lock, oldest first
 	retries map[string]handoff   // by name: the latest job, unless it has held an exclusive lock
-	gaps    []Period
 }
 
 // A job is one session of a run.
 type job struct {
-	name, id   string
-	start, end time.Time
-	opened     int  // the number of its first event
-	clipped    bool // it began before the period, or before the history
+	name, id string
+	start    time.Time
+	opened   int  // the number of its first event
+	clipped  bool // it began before the period, or before the history
 
 	waits   []wait
 	waiting wait            // has no lock unless the job is in a queue
@@ -66,7 +68,7 @@ type handoff struct {
 	job   *job
 	event int
 	at    time.Time
-	lock  string // that the job has written, or empty for a guess
+	lock  string // that the job has held exclusively, or empty for a guess
 }
 
 // NewRun returns an empty run of the sessions whose names begin with prefix.
@@ -90,7 +92,7 @@ func (r *Run) Add(e *pb.Event) {
 	}
 	r.events++
 	isEarly := e.Time.AsTime().Before(r.From)
-	r.now = latest(r.now, r.From, e.Time.AsTime())
+	r.advance(e.Time.AsTime())
 	j := r.open[e.Session.Id]
 	if j == nil {
 		j = r.begin(e.Session)
@@ -104,7 +106,7 @@ func (r *Run) Add(e *pb.Event) {
 		j.waiting = wait{e.Lock, Period{From: r.now}}
 	case pb.EventType_EVENT_TYPE_GRANTED:
 		r.need(j, e)
-		if e.Lock == j.waiting.lock { // a set can take other locks while it is still queued
+		if e.Lock == j.waiting.lock { // a file can repeat a session's leases after its request
 			j.endWait(r.now)
 		}
 		if e.Mode == pb.Mode_MODE_EXCLUSIVE {
@@ -136,7 +138,9 @@ func isProgress(t pb.EventType) bool {
 	return false
 }
 
-func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
+func (r *Run) advance(to time.Time) {
+	r.now = slices.MaxFunc([]time.Time{r.now, r.From, to}, time.Time.Compare).In(r.From.Location())
+}
 
 func (r *Run) begin(session *pb.SessionInfo) *job {
 	j := &job{name: session.Name, id: session.Id, start: r.now, opened: r.events, written: make(map[string]bool)}
@@ -175,7 +179,6 @@ func (r *Run) finish(j *job, isEarly bool) {
 		return
 	}
 	j.endWait(r.now)
-	j.end = r.now
 	end := handoff{job: j, event: r.events, at: r.now}
 	r.ended = append(r.ended, end)
 	delete(r.retries, j.name)
@@ -191,13 +194,9 @@ func (r *Run) finish(j *job, isEarly bool) {
 
 // finishAll ends the open jobs. The oldest ends last, because it explains the most time.
 func (r *Run) finishAll(at time.Time) {
-	r.now = latest(r.now, at)
-	var jobs []*job
-	for _, j := range r.open {
-		jobs = append(jobs, j)
-	}
-	slices.SortFunc(jobs, func(a, b *job) int { return cmp.Compare(b.opened, a.opened) })
-	for _, j := range jobs {
+	r.advance(at)
+	youngestFirst := func(a, b *job) int { return cmp.Compare(b.opened, a.opened) }
+	for _, j := range slices.SortedFunc(maps.Values(r.open), youngestFirst) {
 		r.events++
 		r.finish(j, at.Before(r.From))
 	}
@@ -205,8 +204,10 @@ func (r *Run) finishAll(at time.Time) {
 
 // addGap ends all jobs at a gap. The history repeats the leases and requests that outlast it.
 func (r *Run) addGap(e *pb.Event) {
-	gap := Period{From: cmp.Or(e.Since, e.Time).AsTime(), To: e.Time.AsTime()}
-	r.finishAll(gap.From)
-	r.now = latest(r.now, gap.To)
-	r.gaps = append(r.gaps, gap)
+	r.finishAll(cmp.Or(e.Since, e.Time).AsTime())
+	from := r.now
+	r.advance(e.Time.AsTime())
+	if r.now.After(from) {
+		r.Gaps = append(r.Gaps, Period{from, r.now})
+	}
 }

@@ -20,10 +20,10 @@ const (
 	barWidth      = 24
 )
 
-// Text describes the path in whole lines, with times in the given zone.
-func (p *Path) Text(zone *time.Location) string {
+// Text describes the path in whole lines.
+func (p *Path) Text() string {
 	var b strings.Builder
-	clock := func(t time.Time) string { return t.In(zone).Format(time.DateTime) }
+	clock := func(t time.Time) string { return t.Format(time.DateTime) }
 	verb := "took"
 	if p.OpenJobs > 0 {
 		verb = "has taken"
@@ -40,28 +40,27 @@ func (p *Path) Text(zone *time.Location) string {
 		b.WriteString("? marks a guess: no lock links that job to the job before it.\n")
 	}
 	if len(rows) < len(p.Steps) {
-		fmt.Fprintf(&b, "The table has only the %d longest jobs of the path, and --json has all.\n", len(rows))
+		fmt.Fprintf(&b, "The table shows the %d longest jobs of the path. Use --json to see all of them.\n", len(rows))
 	}
 	if p.OpenJobs > 0 {
-		fmt.Fprintf(&b, "The run was still in progress then: %s had not ended, so the path may change.\n",
+		fmt.Fprintf(&b, "The run was still in progress at that time: %s had not ended, so the path may change.\n",
 			english.Plural(p.OpenJobs, "job", ""))
 	}
 	if p.BeganEarlier {
 		b.WriteString("The run began earlier. Its start is before --from, or missing from the history.\n")
 	}
 	for _, gap := range p.Gaps {
-		fmt.Fprintf(&b, "The history has a gap until %s, so jobs may be missing or count twice.\n", clock(gap.To))
+		fmt.Fprintf(&b, "The history has a gap from %s to %s, so jobs may be missing or count twice.\n",
+			clock(gap.From), clock(gap.To))
 	}
-	if p.Between > p.Total/10 {
-		b.WriteString("The time between jobs includes any wait in a Go client's backlog, usually for the same locks.\n")
-	}
-	if p.Between > p.Total/2 {
-		b.WriteString("If the prefix matches several runs, select one with --from and --to.\n")
+	if isNotable := p.Between > p.Total/10; isNotable && len(p.Gaps) == 0 {
+		b.WriteString("Between jobs, the next job of the path had not been submitted, or a Go client was holding it\n" +
+			"back behind a long queue. If the prefix matches several runs, select one with --from and --to.\n")
 	}
 	return b.String()
 }
 
-// String returns tenths of a second, or whole seconds from a minute on.
+// String rounds to tenths of a second, or to seconds for a minute or more.
 func (s Seconds) String() string {
 	d := time.Duration(s)
 	if d < time.Minute {
@@ -77,17 +76,12 @@ func (p *Path) writeParts(b *strings.Builder) {
 		what string
 	}
 	parts := []part{{p.Worked, "working"}, {p.Between, "between jobs"}}
-	others := p.Waits
-	// A lock gets its own line if it matters, or if it is the only one that remains.
-	for named := 0; len(others) == 1 || len(others) > 0 && named < maxNamedLocks && others[0].Seconds >= p.Total/20; named++ {
-		parts = append(parts, part{others[0].Seconds, "waiting for " + escape.Terminal(others[0].Lock)})
-		others = others[1:]
+	named := min(len(p.Waits), maxNamedLocks)
+	for _, w := range p.Waits[:named] {
+		parts = append(parts, part{w.Seconds, "waiting for " + escape.Terminal(w.Lock)})
 	}
-	if len(others) > 0 {
-		rest := part{what: fmt.Sprintf("waiting for %d other locks", len(others))}
-		if len(others) == len(p.Waits) {
-			rest.what = fmt.Sprintf("waiting for %d locks", len(others))
-		}
+	if others := p.Waits[named:]; len(others) > 0 {
+		rest := part{what: "waiting for " + english.Plural(len(others), "other lock", "")}
 		for _, w := range others {
 			rest.time += w.Seconds
 		}
