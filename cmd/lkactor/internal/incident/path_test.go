@@ -152,6 +152,21 @@ func TestCriticalPathMentionsAGapThatMayHideJobs(t *testing.T) {
 	}
 }
 
+func TestCriticalPathMentionsAnInstantaneousGap(t *testing.T) {
+	s := newScript(t)
+	s.ask("run/a", claims("A")...)
+	s.pass(1)
+	s.ask("other", claims("B")...)
+	s.member.Stop()
+	s.end("other", 0)
+	s.member.Start()
+	s.end("run/a", 1)
+	s.pass(100)
+	s.ask("run/b", claims("A")...)
+	s.end("run/b", 1)
+	s.explain("--critical-path run/", "has a gap")
+}
+
 func TestCriticalPathCountsAWaitThatBeganBeforeTheHistory(t *testing.T) {
 	s := newScript(t)
 	s.member.Stop()

@@ -205,9 +205,13 @@ func (r *Run) finishAll(at time.Time) {
 // addGap ends all jobs at a gap. The history repeats the leases and requests that outlast it.
 func (r *Run) addGap(e *pb.Event) {
 	r.finishAll(cmp.Or(e.Since, e.Time).AsTime())
-	from := r.now
 	r.advance(e.Time.AsTime())
-	if r.now.After(from) {
-		r.Gaps = append(r.Gaps, Period{from, r.now})
+	if !e.Time.AsTime().After(r.From) {
+		return
 	}
+	gap := Period{r.From, r.now}
+	if e.Since.AsTime().After(r.From) {
+		gap.From = e.Since.AsTime().In(r.From.Location())
+	}
+	r.Gaps = append(r.Gaps, gap)
 }

@@ -53,7 +53,8 @@ func (p *Path) Text() string {
 		fmt.Fprintf(&b, "The history has a gap from %s to %s, so jobs may be missing or count twice.\n",
 			clock(gap.From), clock(gap.To))
 	}
-	if isNotable := p.Between > p.Total/10; isNotable && len(p.Gaps) == 0 {
+	hasGap := slices.ContainsFunc(p.Gaps, func(gap Period) bool { return gap.To.After(p.From) && gap.From.Before(p.To) })
+	if p.Between > p.Total/10 && !hasGap {
 		b.WriteString("Between jobs, the next job of the path had not been submitted, or a Go client was holding it\n" +
 			"back behind a long queue. If the prefix matches several runs, select one with --from and --to.\n")
 	}
