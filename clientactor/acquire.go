@@ -62,9 +62,8 @@ func (c *ClientState) acquire(req *Acquire) (Verdict, error) {
 	return Accepted, nil
 }
 
-// compareClaims defines the order in which a set, an acquire of several locks, takes them.
-// Semaphores come last, the largest at the very end, so that a set that holds some locks while it
-// awaits the rest occupies no slot while it waits for an ordinary lock.
+// compareClaims defines the order in which a set takes its locks. Semaphores come last, the largest
+// at the very end, so that a keeping set occupies no slot while it waits for an ordinary lock.
 func compareClaims(a, b lease.Claim) int {
 	return cmp.Or(cmp.Compare(a.Limit, b.Limit), strings.Compare(a.Lock, b.Lock))
 }
@@ -126,8 +125,7 @@ func (last *LastAcquire) update(e *lease.Event) Verdict {
 	case lease.EventWithdrawn:
 		return last.withdrawn(e.Cause)
 	case lease.EventRevoked, lease.EventLeaseEnded:
-		// An acquire of several locks has lost one while it awaits the rest, so it can no longer
-		// hold them all.
+		// A set has lost one lock while it awaits the rest, so it can no longer hold them all.
 		if last.Status == Queued {
 			return Abandoned
 		}
@@ -154,8 +152,8 @@ func (last *LastAcquire) withdrawn(cause lease.Cause) Verdict {
 	return last.endWait()
 }
 
-// endWait returns the verdict for a wait that has ended without a grant. An acquire of several
-// locks may have taken some by then, and Abandoned tells the sender to release them.
+// endWait returns the verdict for a wait that has ended without a grant. A set may have taken some
+// locks by then, and Abandoned tells the sender to release them.
 func (last *LastAcquire) endWait() Verdict {
 	if len(last.Tokens) > 0 {
 		return Abandoned
@@ -163,8 +161,8 @@ func (last *LastAcquire) endWait() Verdict {
 	return Accepted
 }
 
-// loadAcquire marks the leases of the last acquire. It returns an error unless that agrees with what
-// the client holds and awaits.
+// loadAcquire marks the leases of the last acquire. It returns an error unless that agrees with
+// what the client holds and awaits.
 func (c *ClientState) loadAcquire() error {
 	last := &c.session.Last
 	if !slices.IsSortedFunc(last.Claims, compareClaims) || len(last.Tokens) > len(last.Claims) {
@@ -202,5 +200,5 @@ func (c *ClientState) loadAcquire() error {
 // only for the next lock in its order.
 func (last *LastAcquire) mayAwait(lock string) bool {
 	i := slices.IndexFunc(last.Missing(), func(claim lease.Claim) bool { return claim.Lock == lock })
-	return i == 0 || i > 0 && len(last.Tokens) == 0
+	return i == 0 || i > 0 && last.Phase() != Keeping
 }

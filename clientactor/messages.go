@@ -117,20 +117,50 @@ type LastAcquire struct {
 	Seq    uint64
 	Claims []lease.Claim // in the order in which they are granted; empty if a cancel came first
 	Status Status
-	Lock   string        // the lock that Status is about
-	Tokens []lease.Token // of the first Claims, as far as they have been granted
-	Cycle  []lease.Wait  // set if the status is Deadlock
+	Lock   string       // the lock that Status is about
+	Cycle  []lease.Wait // set if the status is Deadlock
 
-	// These matter only to a set, an acquire of several locks. It waits in one queue at a time, and
-	// may move between the queues of its locks (N15).
-	Number uint64        // its arrival number
+	// Tokens has the token of each claim that has been granted, even if its lease has ended since.
+	// Invariants: claims are granted in order, so Tokens[i] belongs to Claims[i]. The status becomes
+	// Granted when the last claim gets its token. A set that has Tokens waits only for the next claim.
+	Tokens []lease.Token
+
+	// These matter only to a set (N15).
+	Number uint64        // its arrival number, which it keeps when it moves
 	Since  lease.Instant // when it arrived
-	Keeps  bool          // it holds its locks while it waits, from the start
-	Moves  int           // how often it has moved
+	Keeps  bool          // it is never in the phase Moving; this is decided on arrival
+	Moves  int           // how often it has left one queue for another; it never decreases
 }
 
 // Missing returns the claims that have not been granted.
 func (last *LastAcquire) Missing() []lease.Claim { return last.Claims[len(last.Tokens):] }
+
+// maxMoves is the number of moves after which a set keeps its locks. It bounds both the wait of a
+// set and how often it is examined. It is part of the rules, and so is not a setting.
+const maxMoves = 16
+
+// A Phase says what a waiting set does at its turn (N15). A set never returns to an earlier phase.
+type Phase uint8
+
+const (
+	// Moving means that the set holds nothing. It is granted all its locks, or moves to a busy one.
+	Moving Phase = iota
+	// AboutToKeep means that the set holds nothing yet, but takes its locks in order from now on.
+	AboutToKeep
+	// Keeping means that the set holds its first locks while it waits for the next.
+	Keeping
+)
+
+// Phase returns the phase of a set whose status is Queued.
+func (last *LastAcquire) Phase() Phase {
+	switch {
+	case len(last.Tokens) > 0:
+		return Keeping
+	case last.Keeps || last.Moves >= maxMoves:
+		return AboutToKeep
+	}
+	return Moving
+}
 
 // A Verdict is a client's decision about a command.
 type Verdict uint8

@@ -185,9 +185,9 @@ func (m *Machine) abort(victim *clientRecord) (joined bool) {
 	return joined
 }
 
-// withdraw removes the queued request of c, if any, and advances that queue. A request for several
-// locks also releases those that it has taken, unless it is only moving to another queue. withdraw
-// reports whether a waiter joined existing holders as a result.
+// withdraw removes the queued request of c, if any, and advances that queue. A set also releases
+// the locks that it has taken, unless it is only moving to another queue. withdraw reports whether
+// a waiter joined existing holders as a result.
 func (m *Machine) withdraw(c *clientRecord, cause lease.Cause) (joined bool) {
 	if c.Waiting == "" {
 		return false

@@ -82,8 +82,7 @@ func (m *Machine) Recover(floor lease.Token) {
 			m.releaseLock(c.Waiting, lockactor.Release{Client: c.info, Cause: lease.CauseRevoked, DeferAdvance: true})
 		}
 	}
-	// The queues are empty, so this grants nothing. It releases the leases that requests for
-	// several locks had taken while they waited.
+	// The queues are empty, so this grants nothing. It releases the leases of keeping sets.
 	m.giveTurns()
 	for c := range m.clients.all {
 		m.revokeAll(c, lease.CauseRevoked)

@@ -338,9 +338,8 @@ func (m *Machine) end(sessions []*clientRecord, cause lease.Cause, due []*lockRe
 		m.removeSession(c, cause)
 	}
 
-	// A request for several locks, a set, is granted only by giveTurns. Sets go first, because one
-	// may be older than the first waiter of another lock that is now free. Advancing the queues can
-	// bring further sets to the front, hence the second call.
+	// Sets go first, because a set may be older than the first waiter of another lock that is now
+	// free. Advancing the queues can bring further sets to the front, hence the second call.
 	m.giveTurns()
 	changed = slices.DeleteFunc(changed, func(l *lockRecord) bool { return l.Waiters == 0 })
 	m.sortLocks(changed)

@@ -263,9 +263,8 @@ func (m *Machine) sendToClient(c *clientRecord, command any) (clientactor.Verdic
 func (m *Machine) notifyClient(e *lease.Event) {
 	m.outbox.notify.Event = *e
 	c := m.clients.at(e.Client.Index)
-	// Abandoned means that an acquire of several locks holds some, but will never get the rest.
-	// Releasing them here would overwrite the events that are being passed on, so releaseAbandoned
-	// does it later.
+	// Releasing the leases of an abandoned set here would overwrite the events that are being passed
+	// on, so releaseAbandoned does it later.
 	if m.commandClient(c, &m.outbox.notify) != clientactor.Abandoned {
 		return
 	}

@@ -27,8 +27,8 @@ func (m *Machine) resize(req *pb.ResizeRequest) *pb.Response {
 	previous := l.Size
 	m.commandLock(l, &lockactor.Resize{Now: m.now, Slots: req.Size, User: m.live.user})
 	resized := lease.ResizeEvent(m.now, l.name, l.Limit, l.Size, m.live.user)
-	// Abort the victims before giveTurns grants or moves any request for several locks. Such a
-	// request may search for a deadlock of its own, and that search assumes that there is no other.
+	// Abort the victims before giveTurns grants or moves any set. A set may search for a deadlock of
+	// its own, and that search assumes that there is no other.
 	victims := m.abortVictims(trigger{resize: &resized})
 	m.giveTurns()
 

@@ -121,8 +121,8 @@ func (m *Machine) acquire(req *pb.AcquireRequest) *pb.Response {
 			return request.Invalid("lock", "or locks must be set; only a retry may omit both").Response()
 		}
 		// A session remembers only its last acquire, so a new seq withdraws the previous request
-		// even if the new one gets nothing (N5). That can bring a set, a request for several locks,
-		// to the front of the queue. It is older, so it has its turn before the new request.
+		// even if the new one gets nothing (N5). That can bring a set to the front of the queue. The
+		// set is older, so it has its turn before the new request.
 		m.withdraw(c, lease.CauseCanceled)
 		m.giveTurns()
 		cmd.Number = m.nextNumber()

@@ -13,7 +13,7 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/record"
 )
 
-// This file implements sets: acquires that name several locks (N15).
+// This file implements sets (N15).
 //
 // A set waits in one queue at a time and holds nothing, so it blocks only the requests behind it in
 // that queue. A lock's actor does not grant a set, but reports that it has its turn. The machine
@@ -27,8 +27,9 @@ import (
 //	             └────── move ◀──────┘
 //
 // A set keeps its arrival number when it moves, so it goes ahead of the requests that came later.
-// Even so, its locks might never be free at the same instant. After maxMoves it therefore starts to
-// keep its locks: it takes them in order, and holds them while it waits for the next.
+// Even so, its locks might never be free at the same instant. After 16 moves it therefore starts to
+// keep its locks: it takes them in order, and holds them while it waits for the next. See
+// [clientactor.Phase].
 //
 // A turn is not taken when the lock reports it, but put on an agenda, which giveTurns works through
 // before the command ends, oldest set first. The end of a session can free several locks at once,
@@ -39,13 +40,20 @@ import (
 // then block its other locks, and the jobs behind it would block theirs. Always taking the locks in
 // order has the same flaw, which is why it is only the last resort.
 
-// maxMoves is the number of moves after which a set keeps its locks. It bounds both the wait of a
-// set and how often it is examined. It is part of the rules, and so is not a setting.
-const maxMoves = 16
-
 // setAgenda is what remains to be done for sets in the current command. It is empty between
-// commands. The machine cannot act on an event at once, because it is still passing on the other
-// events of that lock.
+// commands. The machine cannot act on an event immediately, because it is still passing on the
+// other events of that lock.
+//
+// Any change to a lock can add to the agenda. Apply ends each request with giveTurns, so the code
+// for a request needs its own call only if a later step must see the outcome:
+//
+//   - Call releaseAbandoned before anything looks at the holders of a lock, such as a deadlock
+//     search or a response. It takes no turn, so it is also safe during one.
+//   - Call giveTurns, which includes releaseAbandoned, before a younger request could take a lock,
+//     and before a response reports the state. Never call it during a turn, or a younger set could
+//     overtake the current one.
+//
+// Expiries and Recover are not requests, so they must end with giveTurns themselves.
 type setAgenda struct {
 	turns     *btree.BTreeG[turn] // oldest first; a turn may have passed by the time it is taken
 	abandoned []abandonedSet
@@ -71,7 +79,6 @@ func newSetAgenda() setAgenda {
 }
 
 // giveTurns gives all sets their turns, oldest first, including those that get one as a result.
-// Nothing that it calls may call it again, or a younger set could overtake the current one.
 func (m *Machine) giveTurns() {
 	if m.live == nil {
 		return
@@ -88,25 +95,23 @@ func (m *Machine) giveTurns() {
 	}
 }
 
-// advanceSet grants, queues or turns away the set of c, which is new or has its turn.
+// advanceSet grants, queues or rejects the set of c, which is new or has its turn.
 func (m *Machine) advanceSet(c *clientRecord) {
 	set := &c.Session.Last
-	// A set that already holds some of its locks has begun to keep them, and no longer moves.
-	if len(set.Tokens) > 0 {
+	if set.Phase() == clientactor.Keeping {
 		m.takeInOrder(c)
 		return
 	}
 	if done := m.findDone(set); done != nil {
-		m.moveTo(c, done) // the lock turns it away
+		m.moveTo(c, done) // the lock answers DONE
 		return
 	}
 
 	noWait := slices.ContainsFunc(set.Claims, func(claim lease.Claim) bool { return claim.NoWait })
-	mayMove := !set.Keeps && set.Moves < maxMoves
-	// A set that keeps its locks takes them whether or not the others are free. With NoWait it must
-	// get all or none, so it has to look first.
+	// A set that is about to keep its locks takes them whether or not the others are free. With NoWait
+	// it must get all or none, so it has to look first.
 	var busy *lease.Claim
-	if noWait || mayMove {
+	if noWait || set.Phase() == clientactor.Moving {
 		busy = m.findBusy(set, c.Waiting)
 	}
 	switch {
@@ -135,7 +140,8 @@ func (m *Machine) findDone(set *clientactor.LastAcquire) *lease.Claim {
 // lock named current, or at the first lock if current is empty.
 //
 // The search wraps around. If it began at the first lock each time, a set could use up its moves on
-// two contended locks without ever seeing one that is held for hours, and then keep both for as long.
+// two contended locks without ever seeing one that is held for hours, and then keep both for as
+// long.
 func (m *Machine) findBusy(set *clientactor.LastAcquire, current string) *lease.Claim {
 	start := 1 + slices.IndexFunc(set.Claims, func(claim lease.Claim) bool { return claim.Lock == current })
 	for i := range set.Claims {
@@ -153,6 +159,7 @@ func (m *Machine) takeInOrder(c *clientRecord) {
 	missing := c.Session.Last.Missing()
 	for i := range missing {
 		claim := &missing[i]
+		before := len(c.Session.Last.Tokens)
 		switch {
 		case c.Waiting == claim.Lock:
 			m.grantTurn(m.locks.get(claim.Lock))
@@ -161,10 +168,9 @@ func (m *Machine) takeInOrder(c *clientRecord) {
 		default:
 			m.moveTo(c, claim)
 		}
-		// Stop if this claim was not granted. The set has been turned away, or continues at its
-		// next turn.
-		if granted := len(missing) - len(c.Session.Last.Missing()); granted == i {
-			return
+		wasGranted := len(c.Session.Last.Tokens) > before
+		if !wasGranted {
+			return // the set has been rejected, or continues at its next turn
 		}
 	}
 
@@ -181,8 +187,7 @@ func (m *Machine) moveTo(c *clientRecord, claim *lease.Claim) {
 	m.requestClaim(c, claim)
 }
 
-// requestClaim sends one claim of the set of c to its lock, which grants it, queues it or turns it
-// away.
+// requestClaim sends one claim of the set of c to its lock, which grants, queues or rejects it.
 func (m *Machine) requestClaim(c *clientRecord, claim *lease.Claim) {
 	set := &c.Session.Last
 	cmd := lockactor.Acquire{
