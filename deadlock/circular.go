@@ -7,8 +7,7 @@ import (
 )
 
 // findCircular returns the circular holders of the locks that are reachable from the given ones. A
-// holder of a semaphore is circular if it waits, through other clients, for that semaphore's own
-// queue, although the queue can move without it. Such a cycle is no deadlock, so code that follows
+// cycle through a circular holder is not a deadlock and stays in the graph, so code that follows
 // waits must know where to stop.
 //
 // Within each group of locks that wait for each other, it works out the order in which their queues

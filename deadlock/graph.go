@@ -307,9 +307,9 @@ func (c *clientNode) dequeue() {
 	c.waitsFor = nil
 }
 
-// withdraw dequeues c, and counts it if that raises another waiter's need: the number of holders
-// that keep that waiter waiting. A higher need can resolve a deadlock, so the count tells the
-// sender to search again before it aborts the next victim.
+// withdraw dequeues c, and counts it if that raises another waiter's need. A higher need can
+// resolve a deadlock, so the count tells the sender to search again before it aborts the next
+// victim.
 func (g *Graph) withdraw(c *clientNode) {
 	if c.lowersNeed() {
 		g.summary.RaisedNeeds++

@@ -24,8 +24,8 @@ type Remove struct {
 type Rule uint8
 
 const (
-	// AnyCycle is the rule of plain logs, which "lkactor replay" runs. A waiter has edges to the
-	// holders of its lock and to the waiters ahead of it, and every cycle is a deadlock (D1).
+	// AnyCycle is the rule of plain logs. A waiter has edges to the holders of its lock and to the
+	// waiters ahead of it, and every cycle is a deadlock (D1).
 	AnyCycle Rule = iota
 	// Stuck is the rule of a running service. It ignores the edges between waiters, so a client
 	// that is only queued ahead of a cycle is not a victim (N8). A cycle through a semaphore is a
@@ -46,10 +46,9 @@ type FindVictims struct {
 	Rule      Rule
 }
 
-// FindResizeVictims is like [FindVictims] under the rule Stuck, after an admin has changed the
-// number of a semaphore's slots (N16). A lower size lowers each waiter's need, the number of
-// holders that keep it waiting, so the waiters may now depend on holders that wait for them. The
-// command finds no victims if the lock is not in the graph.
+// FindResizeVictims is like [FindVictims] under the rule Stuck, after an admin has changed a pool's
+// [lease.Size] (N16). A lower size lowers each waiter's need, so the waiters may now depend on
+// holders that wait for them. The command finds no victims if the lock is not in the graph.
 type FindResizeVictims struct {
 	Lock int
 }
@@ -84,9 +83,8 @@ type FindCircular struct {
 
 // Circular has the circular holders of locks, by the name of the lock.
 //
-// A holder of a semaphore is circular if it is itself waiting for that semaphore's queue to move,
-// through other sessions, and the queue can move without it (N11). The edges to all other holders
-// form no cycle, and lead from every waiter to a session or minimum hold that is not waiting.
+// The edges to the holders that are not circular form no cycle, and lead from every waiter to a
+// session or minimum hold that is not waiting (N11).
 type Circular map[string]map[*lease.ClientInfo]bool
 
 // A Response is the outcome of a command. Victims and Circular are new each time, so a copy of a

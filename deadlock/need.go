@@ -6,13 +6,9 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// This file computes a waiter's need: the number of holders that keep it waiting. That is 1 for an
-// exclusive request, and the limit for a request for a semaphore slot. Deadlock detection uses it,
-// because a semaphore's waiter does not need every holder to leave.
-
 // A queue keeps the lowest limit ahead of each waiter. Requests without a limit are queued with
-// these two values, which lie below and above every real limit. A size that an admin has set for
-// the semaphore can thus replace the real limits without touching the queue (N16).
+// these two values, which lie below and above every real limit. A pool's size can thus replace the
+// real limits without touching the queue (N16).
 const (
 	exclusive = 0
 	unlimited = math.MaxUint32

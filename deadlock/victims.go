@@ -9,8 +9,7 @@ import (
 )
 
 // This file has the depth-first search of the wait-for graph, and chooses the victims under the
-// rule AnyCycle, by which every cycle is a deadlock. The requester is the client that has just
-// joined a queue. A client's age is its registration number, so the youngest has the highest.
+// rule AnyCycle. The requester is the client that has just joined a queue.
 
 // noPath is the cost of a path that does not exist.
 const noPath lease.Age = math.MaxInt64

@@ -232,7 +232,7 @@ func (l *Lock) isFree(o *lease.Options, number uint64) bool {
 }
 
 // advance grants requests from the head of the queue while they are compatible (Q3). It stops at a
-// set, a request for several locks, because the others may be busy.
+// set, because the set's other locks may be busy.
 func (l *Lock) advance(now lease.Instant, r *Response) {
 	wasHeld := l.holders.Len() > 0
 	for n := l.queue.First(); n != nil && !n.InSet() && l.compatible(&n.Options); n = l.queue.First() {
@@ -271,8 +271,8 @@ func (l *Lock) grant(n *node, now lease.Instant, r *Response) *lease.Event {
 	return granted
 }
 
-// resize sets or removes the lock's size, the number of slots that overrides the limit of all
-// requests that are still to be granted. The holders stay, even if there are now too many.
+// resize sets or removes the lock's [lease.Size], which applies to all requests that are still to
+// be granted. The holders stay, even if there are now too many.
 func (l *Lock) resize(c *Resize, r *Response) {
 	l.size = nil
 	if c.Slots != nil {
@@ -359,8 +359,7 @@ func (l *Lock) expire(now lease.Instant, r *Response) {
 }
 
 // endLease removes a holder. If the lease ends before its MinHold has passed, it leaves a minimum
-// hold, which blocks the lock for the rest of that time so that a short job does not run again at
-// once (N10).
+// hold for the rest of that time, so that a short job does not run again immediately (N10).
 func (l *Lock) endLease(n *node, cause lease.Cause, skipMinHold bool, now lease.Instant, r *Response) {
 	r.emit(lease.EventLeaseEnded, cause, now, &n.Entry)
 	until := n.Since.Add(n.MinHold)

@@ -34,9 +34,8 @@ type Acquire struct {
 	// Number is the request's arrival number, which no queued request may have. The request goes
 	// ahead of those with higher numbers. Zero puts it behind all others.
 	Number uint64
-	// SetSize and SetSince apply if the request is part of a set, an acquire of several locks. They
-	// are the number of those locks, and when the set arrived. Once queued, a set is granted only
-	// by [GrantTurn] (N15).
+	// SetSize and SetSince apply if the request is part of a set. They are the number of locks in the
+	// set, and when it arrived. Once queued, a set is granted only by [GrantTurn] (N15).
 	SetSize  uint16
 	SetSince lease.Instant
 }
@@ -128,8 +127,8 @@ type MarkDone struct {
 	Token lease.Token
 }
 
-// Resize is the command that stores or removes the lock's size, and then advances the queue. A size
-// overrides the limit of every request for a semaphore slot (N16).
+// Resize is the command that stores or removes the lock's [lease.Size], and then advances the queue
+// (N16).
 type Resize struct {
 	Now   lease.Instant
 	Slots *uint32 // nil removes the size

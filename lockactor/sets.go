@@ -8,9 +8,9 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// This file implements a lock's part in granting a set, a request that names other locks too (N15).
-// The queue stops at a set, because only the sequencer can ask whether those locks are free. A set
-// that could be granted this lock is said to have its turn.
+// This file implements a lock's part in granting a set (see [lease.Claim], N15). The queue stops at
+// a set, because only the sequencer can ask whether the set's other locks are free. A set that
+// could be granted this lock is said to have its turn.
 
 // turn returns the set that is first in the queue and compatible, or nil.
 func (l *Lock) turn() *node {

@@ -9,9 +9,8 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/record"
 )
 
-// This file has the two rules by which a lock skips a request. A request can state the version of
-// its work (Latest), and is replaced by one with a higher version (N13). It can also state a value
-// such as a date (Once), and is done if the work has already succeeded for that value (N14).
+// This file has the two rules by which a lock skips a request: by its version (N13) and by its
+// value (N14). See [lease.Options].
 
 // A skipIndex finds the queued requests that a version or a value affects, without walking the
 // queue. The zero value is empty.

@@ -124,9 +124,8 @@ func (a *sequencerActor) follow() {
 	a.stepDown(errNoLeader(), parkedErr)
 }
 
-// stepDown ends the term, if any, and fails the queued calls and the parked ones (long polls). The
-// calls that were already passed to the journal keep waiting, because the journal may still learn
-// their outcome.
+// stepDown ends the term, if any, and fails the queued and parked calls. The calls that were
+// already passed to the journal keep waiting, because the journal may still learn their outcome.
 func (a *sequencerActor) stepDown(queuedErr, parkedErr *pb.Error) {
 	a.term = nil
 	a.timer.stop()

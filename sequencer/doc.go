@@ -8,7 +8,9 @@
 //	  │                                          │         ▲
 //	  └─▶ relay ─▶ the leader                    └─▶ polls ┘
 //
-// A call that has to wait does so in a part that owns its state and knows nothing of the actor:
+// The actor logs commands in batches, called proposals. Each proposal becomes one log entry.
+//
+// Three helper packages hold the waiting calls. None of them depends on the actor:
 //
 //   - Package internal/admission has the queue. It decides which calls go into the next proposal,
 //     and enforces the quotas.

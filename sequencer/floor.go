@@ -7,9 +7,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 )
 
-// This file interprets the token floor setting: a number that all new fencing tokens exceed. A
-// store remembers the highest token that it has seen, so a service that replaces one whose state
-// was lost must not start again from 1.
+// This file interprets the token floor setting. A store remembers the highest token that it has
+// seen, so a service that replaces one whose state was lost must not start again from 1.
 
 // checkTokenFloor returns an error unless [Config.TokenFloor] is valid.
 func (c *Config) checkTokenFloor() error {

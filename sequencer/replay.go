@@ -23,9 +23,8 @@ const (
 	maxListings = 32
 )
 
-// Replay runs a plain log, a list of timestamped operations without sessions, against a fresh lock
-// service. The service runs on actors in system, or without actors if system is nil. The results
-// are the same.
+// Replay runs a [plain] log against a fresh lock service. The service runs on actors in system, or
+// without actors if system is nil. The results are the same.
 //
 // Like an io.Reader, read fills a slice with operations and returns io.EOF at the end;
 // oplog.Decoder.Read is such a function. Replay passes their results to write, in order and on
@@ -180,9 +179,9 @@ func (p *pipeline) writeAll(write func([]plain.Result) error) error {
 	return nil
 }
 
-// nextPart returns how many of ops to run together. A repeat, which runs another operation up to
-// 100,000 times, can take a long time, so it gets a part of its own. That way the earlier results
-// are written without waiting for it, and a cancellation is noticed as soon as it ends.
+// nextPart returns how many of ops to run together. A repeat can have up to 100,000 runs and take a
+// long time, so it gets a part of its own. That way the earlier results are written without waiting
+// for it, and a cancellation is noticed as soon as it ends.
 func nextPart(ops []plain.Operation) int {
 	listings := 0
 	for i := range ops {

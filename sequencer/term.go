@@ -13,10 +13,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
-// This file has the leader's clock, and builds each proposal: the batch of commands for the next
-// log entry. The state machine reads no clock, so time passes for it only through the timestamps of
-// commands. If a deadline is due and there is no request, the leader logs a tick, a command that
-// has only a time.
+// This file has the leader's clock, and builds each proposal. The state machine reads no clock, so
+// time passes for it only through the timestamps of commands. If a deadline is due and there is no
+// request, the leader logs a tick, a command that has only a time.
 
 const (
 	// wallTimeInterval is how often the leader logs its wall clock. That serves only to display the

@@ -20,8 +20,7 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// attemptTimeout limits one HTTP request. The server may hold an Acquire, a long poll, for half of
-// it.
+// attemptTimeout limits one HTTP request. The server may hold an Acquire for half of it.
 const attemptTimeout = 2 * time.Second
 
 var (

@@ -23,9 +23,9 @@ func (t *testbed) blockIngress(ctx context.Context, m *harness.Member) error {
 	return t.awaitOtherLeader(ctx, m)
 }
 
-// stallHistory blocks the writer of m's history files, its log of events. That must not affect the
-// service. A tmpfs cannot be frozen, so stallHistory takes a file lease on the next history file
-// instead, which makes m wait when it opens that file.
+// stallHistory blocks the writer of m's history files. That must not affect the service. A tmpfs
+// cannot be frozen, so stallHistory takes a file lease on the next history file instead, which
+// makes m wait when it opens that file.
 func (t *testbed) stallHistory(ctx context.Context, m *harness.Member) error {
 	dir := filepath.Join(m.Data, "history")
 	// A lease is refused while m is writing the file.

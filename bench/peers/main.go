@@ -2,9 +2,9 @@
 
 // Peers compares lkactor with etcd. It is a separate module because it depends on etcd.
 //
-// Both services run as server processes with their default settings and their data in TMPDIR,
-// which must be on a real disk. Each is reached over loopback through its own Go client. They take
-// turns in every round, so that changes in the machine's speed affect both.
+// Both services run as server processes with their default settings and their data in TMPDIR, which
+// must be on a real disk. Each is reached over loopback through its own Go client. They alternate
+// in every round, so that changes in the machine's speed affect both.
 //
 // Usage:
 //

@@ -38,7 +38,7 @@ func (l replayLog) text() (text []byte) {
 }
 
 // replaySpeed times "lkactor replay" on actors and inline, that is, with function calls instead of
-// messages. The two take turns, and their ratio is the cost of the actors.
+// messages. The two alternate, and their ratio is the cost of the actors.
 func replaySpeed(ctx context.Context, binary string, rounds int) (*report.Result, error) {
 	r := &report.Result{
 		Name:    "replay",

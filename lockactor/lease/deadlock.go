@@ -1,7 +1,7 @@
 package lease
 
 // A Wait is an edge of the wait-for graph: Waiter is queued for Lock, and Blocker holds that lock
-// or, only in a log that "lkactor replay" runs, is queued ahead (D1, N8).
+// or, only in a plain log, is queued ahead (D1, N8).
 type Wait struct {
 	Waiter  *ClientInfo
 	Lock    string

@@ -1,10 +1,5 @@
 package lease
 
-// This file defines the events by which the state machines report each change. Some concern options
-// of an acquire. With a version (Options.Latest), newer work replaces older work in the queue. With
-// a value (Options.Once), work that has succeeded is not repeated. A set is an acquire of several
-// locks, which waits in one of their queues at a time.
-
 // An EventType identifies a change of state. Its values match those of the protobuf enum.
 type EventType uint8
 
@@ -24,8 +19,8 @@ const (
 	EventClientEnded                         // a session ended (N3) or a victim was unregistered (D5)
 )
 
-// The event types for the size of a pool: the number of slots that an admin has set for a semaphore
-// (N16). The numbers 13 to 19 belong to events that occur only in the history.
+// The event types for a pool's [Size] (N16). The numbers 13 to 19 belong to events that occur only
+// in the history.
 const (
 	EventSizeSet     EventType = iota + 20 // a user stored a size
 	EventSizeRemoved                       // a user removed the size

@@ -2,8 +2,8 @@ package lease
 
 import "math"
 
-// An Instant is a point in log time: seconds in a log that "lkactor replay" runs, and nanoseconds
-// in a running service (E1). Only differences between instants are meaningful.
+// An Instant is a point in log time: seconds in a plain log, and nanoseconds in a running service
+// (E1). Only differences between instants are meaningful.
 type Instant int64
 
 // A Duration is a span of log time, in the same unit as an [Instant].

@@ -4,13 +4,12 @@ package lease
 type Token int64
 
 const (
-	// MaxMagnitude bounds the absolute value of a token, and of a timestamp or step in a plain log,
-	// the list of operations that "lkactor replay" runs (O9). An expiry may exceed it by one TTL,
-	// which still fits in 64 bits.
+	// MaxMagnitude bounds the absolute value of a token, and of a timestamp or step in a plain log
+	// (O9). An expiry may exceed it by one TTL, which still fits in 64 bits.
 	MaxMagnitude = 1 << 62
 
-	// MaxTokenFloor is the highest token floor that an operator can set. All new tokens exceed the
-	// floor (E4). It leaves 2^61 valid tokens, which a counter cannot use up in practice.
+	// MaxTokenFloor is the highest token floor that an operator can set (E4). It leaves 2^61 valid
+	// tokens, which a counter cannot use up in practice.
 	MaxTokenFloor = MaxMagnitude / 2
 )
 
@@ -53,7 +52,8 @@ type Options struct {
 	Once     string   // the value for which the work should succeed once (N14)
 }
 
-// A Claim is one lock of an acquire, with its options. An acquire with several is a set (N15).
+// A Claim is one lock of an acquire, with its options. An acquire with several claims is a set,
+// which waits in one of their queues at a time (N15).
 type Claim struct {
 	Lock string
 	Options

@@ -17,8 +17,7 @@ const maxStoredBytes = 1 << 30
 //
 // The auth file, errors and metrics spell the names in snake case, such as leases_per_session.
 type Quota struct {
-	// Sessions limits the open sessions, and therefore also the Acquire calls that are parked, that
-	// is, held as long polls.
+	// Sessions limits the open sessions, and therefore also the parked Acquire calls.
 	Sessions int
 	// Leases limits the sum of leases, queued requests and minimum holds. A queued request counts
 	// once for each lock that it names.

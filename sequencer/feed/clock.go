@@ -74,8 +74,8 @@ func (c Clock) Repeat(s machine.Snapshot) ([]*pb.Event, error) {
 			e := entryEvent(entry, sessions[entry.SessionId])
 			at := entry.Since
 			if entry.Token == 0 {
-				// The events must stay in queue order, but a request for several locks that has
-				// waited at another of them can be behind later arrivals (N15).
+				// The events must stay in queue order, but a set that has waited at another of its locks can be
+				// behind later arrivals (N15).
 				if at < ahead {
 					e.Since = c.wall(lease.Instant(at))
 					at = ahead

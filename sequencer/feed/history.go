@@ -18,8 +18,8 @@ import (
 // of a wait and the outcome of a failed request, so that a file can be read without running the
 // rules.
 
-// markInterval is how often the history gets a mark, as long as there are commands. A mark is an
-// event that says that the history is complete up to its command.
+// markInterval is how often the history gets a mark, as long as there are commands. Package history
+// describes marks.
 const markInterval = lease.Instant(time.Minute)
 
 // A recording collects the events for the history (E3).

@@ -17,8 +17,7 @@ const (
 	// restart the clock resumes from the last command, so this bounds how far the clock can fall
 	// back (E2, E5).
 	MaxTickInterval = lease.Duration(10 * time.Second)
-	// maxTickDelay is how late a tick may be before the leader counts as stalled. A tick is the
-	// command that an idle leader logs to advance the clock.
+	// maxTickDelay is how late a tick may be before the leader counts as stalled.
 	maxTickDelay = lease.Duration(time.Second)
 
 	// maxOutages is the number of recent outages that an outageTracker remembers.

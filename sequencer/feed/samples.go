@@ -23,7 +23,7 @@ type activity [numSamples + 1]sample
 type sample struct {
 	period    int64 // counted from instant 0
 	grants    uint32
-	requests  uint32  // an acquire of several locks has several grants, but one wait (N15)
+	requests  uint32  // a set has several grants, but one wait (N15)
 	totalWait float64 // in nanoseconds; an int64 could overflow
 	maxWait   lease.Duration
 }

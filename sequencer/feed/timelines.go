@@ -63,8 +63,8 @@ func (ts *timelines) record(e *lease.Event) {
 	case e.Type == lease.EventLeaseEnded:
 		ts.addEnd(e, e.Since)
 	case e.Type == lease.EventWithdrawn:
-		// A wait that ends with a move to another queue is left out. Many requests for several
-		// locks may move again and again, which would push all leases out of the timeline.
+		// A wait that ends with a move to another queue is left out. Many sets may move again and again,
+		// which would push all leases out of the timeline.
 		if start, ok := ts.leaveQueue(e); ok && e.Cause != lease.CauseMoved {
 			ts.addEnd(e, start)
 		}
@@ -76,8 +76,8 @@ func (ts *timelines) record(e *lease.Event) {
 	}
 }
 
-// leaveQueue returns when the request of e began to wait at its lock. That is unknown for a request
-// for several locks that was queued before the feed began.
+// leaveQueue returns when the request of e began to wait at its lock. That is unknown for a set
+// that was queued before the feed began.
 func (ts *timelines) leaveQueue(e *lease.Event) (start lease.Instant, ok bool) {
 	if !e.InSet() {
 		return e.At.Add(-e.Waited), true

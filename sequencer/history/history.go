@@ -1,9 +1,11 @@
-// Package history writes and searches the history files of a live engine (E3). The package is
-// plumbing, with no compatibility promise.
+// Package history writes and searches the history files of a live engine. The history consists of
+// the events that the members record on disk (E3). The package is plumbing, with no compatibility
+// promise.
 //
-// A file has one JSON object per line: a header, a mark (a PROGRESS event) with the number of the
-// last command before the file, the leases, requests and minimum holds at that point, and then what
-// happened. All but the header are a [pb.Event] in protobuf JSON.
+// A file has one JSON object per line: a header, a mark with the number of the last command before
+// the file, the leases, requests and minimum holds at that point, and then what happened. All but
+// the header are a [pb.Event] in protobuf JSON. A mark is a PROGRESS event, which gives the time
+// and says that the history is complete up to a command.
 //
 //	{"lkactor":5,"cluster":"0b0e…"}
 //	{"command":"7","type":"EVENT_TYPE_PROGRESS","time":"2026-03-01T03:00:00Z"}

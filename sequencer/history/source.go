@@ -18,8 +18,8 @@ type Source struct {
 	// Open opens one of Files, which may be compressed. Its error may be shown to any user.
 	Open func(File) (io.ReadCloser, error)
 
-	// End is the mark, a PROGRESS event, with the number and time of the member's latest command,
-	// or nil if that is unknown.
+	// End is the mark with the number and time of the member's latest command, or nil if that is
+	// unknown.
 	End *pb.Event
 	// Recording is the name of the file that has everything up to End, if there is one.
 	Recording string

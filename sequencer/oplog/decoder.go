@@ -23,8 +23,7 @@ const (
 // invalidates only one operation, not the whole log.
 var jsonOptions = []jsontext.Options{jsontext.AllowInvalidUTF8(true), jsontext.AllowDuplicateNames(true)}
 
-// A Decoder reads the entries of a plain log, the JSON operations that "lkactor replay" runs. It is
-// not safe for concurrent use.
+// A Decoder reads the entries of a [plain] log. It is not safe for concurrent use.
 //
 // Its methods return io.EOF after the last entry, a [*SyntaxError] if the text is not a log, or the
 // error of the underlying reader. Later calls return the same error.

@@ -186,9 +186,8 @@ func setInteger[T ~int64](dst *T, text string, lo, hi int64) (problem string) {
 // isNumber reports whether a JSON value is a number, which its first byte shows.
 func isNumber(text string) bool { return jsontext.Value(text[:1]).Kind() == jsontext.KindNumber }
 
-// setTemplate decodes the template of a repeat (R3): the operation, without a timestamp, that the
-// repeat runs many times. A template is allowed to be an invalid operation, in which case every run
-// fails.
+// setTemplate decodes the template of a repeat, which has no timestamp (R3). A template is allowed
+// to be an invalid operation, in which case every run fails.
 func setTemplate(dst *plain.Operation, text string) (problem string) {
 	elements := firstElements(text)
 	if text[0] != '[' || len(elements) == 0 {

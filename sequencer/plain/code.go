@@ -2,7 +2,7 @@ package plain
 
 import "strings"
 
-// A Code is the reason why an operation of a replayed log failed. Zero means no failure.
+// A Code is the reason why an operation of a plain log failed. Zero means no failure.
 type Code uint8
 
 // The codes.

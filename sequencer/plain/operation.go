@@ -2,9 +2,6 @@ package plain
 
 import "github.com/leasekeeper/lkactor/lockactor/lease"
 
-// This file defines the operations of a plain log, which "lkactor replay" runs. They bring their
-// own timestamps, in seconds, and their clients are only names, without sessions.
-
 // MaxTTLSeconds is the longest TTL in a plain log (O7).
 const MaxTTLSeconds = 86_400
 

@@ -35,8 +35,8 @@ var labels = [...]string{
 	Repeated:   "other",
 }
 
-// A Result is the result of an [Operation] in a replayed log. Fields that its Outcome does not use
-// are zero.
+// A Result is the result of an [Operation] in a plain log. Fields that its Outcome does not use are
+// zero.
 type Result struct {
 	Outcome   Outcome
 	Code      Code          // Failed
@@ -54,8 +54,8 @@ type Result struct {
 	Aborted int            // Repeated: the number of victims in all runs
 }
 
-// Label returns the key under which a repeat, which runs one operation many times, counts r (R2):
-// the result itself if it is a string, its first element if it is a list, and otherwise "other".
+// Label returns the key under which a repeat counts r (R2): the result itself if it is a string,
+// its first element if it is a list, and otherwise "other".
 func (r *Result) Label() string {
 	switch {
 	case r.Outcome == Failed:

@@ -152,8 +152,8 @@ type blocker struct {
 // visit credits the holders of a contended lock with its waiters, and visits the locks for which
 // those holders wait. It returns nil if the survey has reached maxSurveyed.
 //
-// The recursion terminates. Deadlocks are broken at once, so every remaining cycle passes through a
-// holder of a semaphore whose queue can move without it (N11). visit skips these circular holders.
+// The recursion terminates. Deadlocks are broken immediately, so every remaining cycle passes
+// through a circular holder, which visit skips (N11).
 func (s *survey) visit(lock string) *queue {
 	if q := s.queues[lock]; q != nil {
 		return q

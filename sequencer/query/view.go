@@ -42,8 +42,8 @@ func (v *view) describe(l machine.LockInfo, query lockactor.Describe) *lockactor
 	return v.state.Describe(l.Name, query)
 }
 
-// isQueuePaused reports whether the first waiter of a contended lock is held up because an admin
-// has set the pool's size to 0.
+// isQueuePaused reports whether the first waiter of a contended lock is held up because the pool is
+// paused.
 func (v *view) isQueuePaused(l machine.LockInfo) bool {
 	return l.Size.Paused() && l.Size.Pauses(&v.describe(l, lockactor.Describe{MaxWaiters: 1}).Waiters[0].Options)
 }
@@ -51,9 +51,9 @@ func (v *view) isQueuePaused(l machine.LockInfo) bool {
 // mayHaveCircular reports whether a lock can have circular holders. The description must include
 // the lock's first waiter.
 //
-// A holder of a semaphore is circular if it waits, through other sessions, for that semaphore's own
-// queue. That is not a deadlock as long as another holder can free a slot (N11). A lock therefore
-// has none if its first waiter needs all holders to leave, as with a limit of 1.
+// Package deadlock defines circular holders. They can exist only as long as another holder can free
+// a slot (N11). A lock therefore has none if its first waiter needs all holders to leave, as with a
+// limit of 1.
 func mayHaveCircular(l machine.LockInfo, d *lockactor.Description) bool {
 	if len(d.Waiters) == 0 || d.Waiters[0].Limit == 0 {
 		return false
@@ -76,8 +76,8 @@ func (v *view) circularHolders(l machine.LockInfo, d *lockactor.Description) map
 }
 
 // describeBlockers is like describe, but if not all holders fit, it leaves out circular ones first.
-// Following those only leads back to this lock, whereas the others lead to a root blocker: what
-// holds up the queue without waiting itself. It also returns the circular holders.
+// Following those only leads back to this lock, whereas the others lead to a root blocker. It also
+// returns the circular holders.
 func (v *view) describeBlockers(
 	l machine.LockInfo, query lockactor.Describe,
 ) (*lockactor.Description, map[*lease.ClientInfo]bool) {

@@ -13,8 +13,8 @@ import (
 )
 
 // GrowHistory acquires and releases locks until done returns true. Each round adds about 48 KB to
-// every member's history, its files of past events. Benchmarks use it to make a member begin a new
-// file or overflow its buffer.
+// every member's history. Benchmarks use it to make a member begin a new file or overflow its
+// buffer.
 func GrowHistory(ctx context.Context, c *client.Client, done func() bool) error {
 	session, err := c.NewSession(ctx, "ballast")
 	if err != nil {

@@ -1,5 +1,5 @@
-// Package admission decides which calls the sequencer logs, and when. The sequencer logs calls in
-// batches, called proposals. If this package refuses a call, it also answers it.
+// Package admission decides which calls go into each of the sequencer's proposals. If this package
+// refuses a call, it also answers it.
 //
 // A [LoadMeter] refuses new sessions while the process is overloaded, before their calls reach the
 // sequencer's mailbox. After the mailbox, a call waits in a [Queue], which:

@@ -9,10 +9,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
-// A proposal is the batch of calls that the leader logs next, and a lane is a queue of one user's
-// calls. Costs limit each lane's share of a proposal, so that one user's expensive calls cannot
-// hold up the others. One unit is roughly the work of an uncontended acquire. Every member must
-// apply a command once it is logged, so its cost is estimated beforehand from the state.
+// Costs limit each lane's share of a proposal, so that one user's expensive calls cannot hold up
+// the others. One unit is roughly the work of an uncontended acquire. Every member must apply a
+// command once it is logged, so its cost is estimated beforehand from the state.
 const (
 	// A proposal, or a lane's share of it, is full once its cost reaches the maximum.
 	maxProposalCost = 4096
@@ -31,7 +30,8 @@ const (
 )
 
 // fillShare returns the number of calls at the front of l that fill its share of a proposal, and
-// their cost. The last call may exceed the share, so even the most expensive call gets its turn.
+// their cost. The last call may exceed the share, so even the most expensive call is eventually
+// proposed.
 func (q *Queue) fillShare(l *lane, share int, acquired map[string]bool) (n, cost int) {
 	for n < len(l.queue) && cost < share {
 		call := l.queue[n]
@@ -77,8 +77,8 @@ func (q *Queue) acquireCost(req *pb.AcquireRequest, user *account, acquired map[
 		return min(q.machine.Lock(session.LastLock).Holders, wire.MaxSummaryItems) + session.LastClaims/leasesPerUnit
 	}
 
-	// An acquire of several locks pays for all of them now, although another user's release may be
-	// what grants them. It also pays for withdrawing the session's previous request.
+	// A set pays for all its locks now, although another user's release may be what grants them. It
+	// also pays for withdrawing the session's previous request.
 	claims := request.NumClaims(req)
 	cost := max(claims-1, 0) + session.LastClaims/leasesPerUnit
 	holders := 0

@@ -22,8 +22,8 @@ const (
 	maxHeldCost = maxLaneCost / 2
 )
 
-// tryToHold holds back a keepalive that has joined its lane, one of its user's queues, if it can
-// wait. It returns the instant by which the call must be proposed.
+// tryToHold holds back a keepalive that has joined its lane, if it can wait. It returns the instant
+// by which the call must be proposed.
 func (q *Queue) tryToHold(call *Call) lease.Instant {
 	now := q.config.Now()
 	session, ok := q.machine.Session(call.Request.GetKeepAlive().SessionId)

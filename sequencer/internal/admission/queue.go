@@ -13,8 +13,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
-// inFlightBytes limits the total size of the calls in a lane, one of a user's queues, to
-// Quota.InFlight times this many bytes.
+// inFlightBytes limits the total size of the calls in a lane to Quota.InFlight times this many
+// bytes.
 const inFlightBytes = 4 << 10
 
 // Config configures a [Queue].
@@ -29,8 +29,7 @@ type Config struct {
 	OnLimit func(user string, err *pb.Error)
 }
 
-// A Queue holds the calls that wait for a proposal, the batch that the leader logs next. It is not
-// safe for concurrent use.
+// A Queue holds the calls that wait for a proposal. It is not safe for concurrent use.
 //
 // Calls wait in lanes, four per user. Every lane with calls gets an equal share of the next
 // proposal, so a call never waits for the backlog of another lane:
@@ -245,8 +244,8 @@ func (q *Queue) Postpone(calls []*Call) {
 	}
 }
 
-// Finish stops counting a call as in flight, because it is being answered or has become a long
-// poll. It does nothing if the call is not in flight.
+// Finish stops counting a call as in flight, because it is being answered or has been parked. It
+// does nothing if the call is not in flight.
 func (q *Queue) Finish(call *Call) {
 	if l := call.lane; l != nil {
 		call.lane = nil

@@ -13,8 +13,8 @@ import (
 // This file checks the quotas. The leader does that before it logs a request, because quotas are
 // local settings, and must not change the result of a logged command.
 
-// A reservation counts what the commands of one proposal, the batch that is logged next, may add to
-// the state. It ignores what they may free, so a request can be rejected slightly below a limit.
+// A reservation counts what the commands of one proposal may add to the state. It ignores what they
+// may free, so a request can be rejected slightly below a limit.
 type reservation struct {
 	usage    map[string]machine.Usage    // by user
 	acquires map[string]reservedAcquires // by session ID
@@ -121,8 +121,7 @@ func (q *Queue) reserveAcquire(r *reservation, user *account, req *pb.AcquireReq
 	if reserved.count == 0 {
 		growth -= session.Remembered // a new acquire frees what the last one still counts for
 	}
-	// Check even if the usage does not grow, or repeated acquires of several locks could leave any
-	// number of minimum holds.
+	// Check even if the usage does not grow, or repeated sets could leave any number of minimum holds.
 	if q.machine.Usage(user.name).Leases+r.usage[user.name].Leases+growth > user.quota.Leases {
 		return access.QuotaFullError("leases", user.quota.Leases)
 	}

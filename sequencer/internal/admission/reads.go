@@ -48,8 +48,7 @@ func (q *Queue) ChargeRead(call *Call, resp *pb.Response, cost int) {
 // applied.
 func (q *Queue) NextRound() { q.round++ }
 
-// MayWatch reports whether the user of a ListEvents call may have another one parked, that is, held
-// as a long poll.
+// MayWatch reports whether the user of a ListEvents call may have another such call parked.
 func (q *Queue) MayWatch(call *Call) bool { return call.account.watches < call.account.quota.Watches }
 
 // StartWatch counts a ListEvents call as parked until [Queue.EndWatch]. If its user is at the

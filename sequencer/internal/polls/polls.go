@@ -144,9 +144,8 @@ func (t *Table) Observe(e *lease.Event) {
 	}
 }
 
-// WakeAcquires answers the acquires whose requests have left their queues, except for those that
-// name several locks and have moved to another lock's queue. Waking those would cost a request for
-// each move (N15).
+// WakeAcquires answers the acquires whose requests have left their queues, except for sets that
+// have moved to another lock's queue. Waking those sets would cost a request for each move (N15).
 func (t *Table) WakeAcquires() {
 	for _, p := range t.decided {
 		if p.call == nil {

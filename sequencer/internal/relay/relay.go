@@ -23,7 +23,7 @@ type Config struct {
 	// Accept takes a call that Forward did not.
 	Accept func(*admission.Call)
 	// OnBatchDone is called on any goroutine once the leader has answered each call of a batch, or
-	// parked it as a long poll. The relay's owner must then call [Relay.Resume].
+	// parked it. The relay's owner must then call [Relay.Resume].
 	OnBatchDone func()
 }
 

@@ -1,6 +1,5 @@
-// Package repeat expands the template of a repeat, the operation of a plain log that runs another
-// many times with placeholders such as {i} in its strings. A plain log is the list of operations
-// that "lkactor replay" runs.
+// Package repeat expands the template of a repeat in a plain log. The template's strings can
+// contain placeholders such as {i}.
 package repeat
 
 import (

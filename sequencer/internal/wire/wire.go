@@ -74,7 +74,7 @@ func Slot(e *lease.Entry) *uint32 {
 	return new(e.Slot)
 }
 
-// Size returns the number of slots that an admin has set for a semaphore, or nil if there is none.
+// Size returns the number of slots in s, or nil if no size is stored.
 func Size(s *lease.Size) *uint32 {
 	if s == nil {
 		return nil
