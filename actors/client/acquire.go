@@ -24,7 +24,7 @@ import (
 const maxPoll = 20 * time.Second
 
 // Acquire waits for a lock and returns a lease, which the caller must release. Waiters are served
-// in the order of their arrival. Concurrent calls on one session take turns.
+// in the order of their arrival. Concurrent calls on one session run one after another.
 //
 // ctx limits only the wait. Once ctx is done, Acquire returns and withdraws the request in the
 // background. The error matches ctx.Err(), and after a deadline also [ErrLocked] if the service has
@@ -147,11 +147,11 @@ func (a *acquisition) leaveQueue(leases []*Lease) {
 
 // acquire returns a lease for each claim of a, in the same order.
 func (s *Session) acquire(ctx context.Context, a *acquisition) ([]*Lease, error) {
-	if err := s.takeTurn(ctx); err != nil {
+	if err := s.beginAcquire(ctx); err != nil {
 		return nil, a.failure(nil, err)
 	}
-	defer func() { <-s.turn }()
-	defer s.recordWait(time.Now()) // only during the turn, so that concurrent calls count once
+	defer func() { <-s.acquiring }()
+	defer s.recordWait(time.Now()) // only from here, so that concurrent calls count once
 
 	leases, last, err := s.awaitGrant(ctx, a)
 	a.leaveQueue(leases)
@@ -178,18 +178,18 @@ func (s *Session) nextSeq() uint64 {
 	return s.seq
 }
 
-// takeTurn waits until no acquire is in progress and all cleanups, the session's earlier releases
-// and cancels, are acknowledged. The service remembers only a session's last acquire, so a new one
-// would withdraw the one in progress, and a cancel that arrived after it would be rejected. An
-// acquire that overtook the release of its lock would fail with ALREADY_HELD.
+// beginAcquire waits until no acquire is in progress and all cleanups, the session's earlier
+// releases and cancels, are acknowledged. The service remembers only a session's last acquire, so a
+// new one would withdraw the one in progress, and a cancel that arrived after it would be rejected.
+// An acquire that overtook the release of its lock would fail with ALREADY_HELD.
 //
-// If takeTurn returns nil, the caller must end its turn by receiving from s.turn.
-func (s *Session) takeTurn(ctx context.Context) error {
+// If beginAcquire returns nil, the caller must receive from s.acquiring when it is done.
+func (s *Session) beginAcquire(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return timing.ContextError(ctx)
 	}
 	select {
-	case s.turn <- struct{}{}:
+	case s.acquiring <- struct{}{}:
 	case <-ctx.Done():
 		return timing.ContextError(ctx)
 	case <-s.Done():
@@ -199,7 +199,7 @@ func (s *Session) takeTurn(ctx context.Context) error {
 	// caller sees errors such as ErrPermissionDenied.
 	err := sendAll(s.pendingCleanups(), func(req *pb.Request) error { return s.cleanUp(ctx, req) })
 	if err != nil {
-		<-s.turn
+		<-s.acquiring
 	}
 	return err
 }
@@ -349,7 +349,7 @@ func (s *Session) cancelAcquire(seq uint64) {
 }
 
 // queueCancel adds a CancelAcquire request to the session's cleanups. The caller must hold mu and
-// the session's turn, and must send the request.
+// s.acquiring, and must send the request.
 func (s *Session) queueCancel(seq uint64) *pb.Request {
 	cancel := &pb.CancelAcquireRequest{SessionId: s.id, Seq: seq}
 	req := &pb.Request{Op: &pb.Request_CancelAcquire{CancelAcquire: cancel}}

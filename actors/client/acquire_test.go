@@ -266,7 +266,7 @@ func TestVictimLearnsOfDeadlockWithoutTheResponse(t *testing.T) {
 	}
 }
 
-func TestAcquiresOfOneSessionTakeTurns(t *testing.T) {
+func TestAcquiresOfOneSessionDoNotOverlap(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		other := acquire(t, open(t, c, "other"), "busy")
 		s := open(t, c, "a")
@@ -280,7 +280,7 @@ func TestAcquiresOfOneSessionTakeTurns(t *testing.T) {
 		check(t, <-first)
 		check(t, <-second)
 
-		// Close keeps the turn forever.
+		// After Close, no acquire can begin.
 		check(t, s.Close())
 		_, err = s.Acquire(timeout(t, time.Minute), "M")
 		wantError(t, err, client.ErrClosed)

@@ -166,11 +166,10 @@ func (s *Session) sendClose(expired bool) (*pb.CloseSessionResponse, error) {
 
 	// Send the cleanups, which are the unacknowledged releases and cancels, before CloseSession.
 	// They can clear the minimum hold of a lease that the application never used, whereas
-	// CloseSession would leave it, and the lock would stay unavailable (N10). First wait for the
-	// session's turn to acquire, so that an acquire that Close has just interrupted has added its
-	// own cleanup.
+	// CloseSession would leave it, and the lock would stay unavailable (N10). First wait for an
+	// acquire that Close has just interrupted, because it adds a cleanup of its own.
 	select {
-	case s.turn <- struct{}{}: // never drained, because the session has ended
+	case s.acquiring <- struct{}{}: // never drained, because the session has ended
 	case <-ctx.Done():
 	}
 	err := sendAll(s.pendingCleanups(), func(req *pb.Request) error {

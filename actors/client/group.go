@@ -178,8 +178,8 @@ func (s *Session) abandonAll(ctx context.Context, leases []*Lease) error {
 // its own. On a slow link, thousands of releases would not finish before Close gives up.
 func (s *Session) cancelLastSet(leases []*Lease) *pb.Request {
 	select {
-	case s.turn <- struct{}{}:
-		defer func() { <-s.turn }()
+	case s.acquiring <- struct{}{}:
+		defer func() { <-s.acquiring }()
 	default:
 		// Another acquire is in progress, and the service can cancel only the last one (N6).
 		return nil

@@ -138,7 +138,7 @@ func (s *Session) newKeepAliveCall() *transport.Call {
 }
 
 // yieldToKeepAlives waits while the client cannot keep up with the sessions that it has, so that it
-// opens few more. The signs are many overdue polls, and keepalives that wait for their turn.
+// opens few more. The signs are many overdue polls, and keepalives that wait to be sent.
 func (c *Client) yieldToKeepAlives(ctx context.Context) {
 	for len(c.resends) >= maxResends/2 {
 		if c.isClosing() || !timing.Sleep(ctx, transport.MinRetryAfter) {

@@ -31,14 +31,14 @@ const (
 // unit of deadlock detection. [Client.Run] opens one for each job, so you need your own only for
 // leases that do not begin and end with a function.
 type Session struct {
-	client *Client
-	id     string
-	name   string
-	ttl    time.Duration
-	ctx    context.Context // canceled when the session ends
-	cancel context.CancelCauseFunc
-	base   context.Context // see leaseParent
-	turn   chan struct{}   // full while an acquire is in progress; see takeTurn
+	client    *Client
+	id        string
+	name      string
+	ttl       time.Duration
+	ctx       context.Context // canceled when the session ends
+	cancel    context.CancelCauseFunc
+	base      context.Context // see leaseParent
+	acquiring chan struct{}   // full while an acquire is in progress; see beginAcquire
 
 	closeOnce *closeOnce
 
@@ -91,7 +91,7 @@ func (c *Client) open(ctx context.Context, req *pb.OpenSessionRequest, onOverloa
 		client:    c,
 		name:      name,
 		ttl:       cmp.Or(req.Ttl.AsDuration(), defaultSessionTTL),
-		turn:      make(chan struct{}, 1),
+		acquiring: make(chan struct{}, 1),
 		closeOnce: newCloseOnce(),
 		leases:    make(map[string]*Lease),
 	}

@@ -35,7 +35,7 @@ type inbound struct {
 func decode[Req proto.Message](x *exchange, in *inbound, prototype Req) (req Req, err error) {
 	req = prototype.ProtoReflect().New().Interface().(Req)
 	if len(in.data) > 0 {
-		x.usage.inTurn(len(in.data), func() { err = in.unmarshal(in.data, req) })
+		x.usage.withCodec(len(in.data), func() { err = in.unmarshal(in.data, req) })
 	}
 	in.data = nil
 	x.body.Reset(nil)
@@ -63,7 +63,7 @@ func encode(buf []byte, m any, marshal func([]byte, proto.Message) ([]byte, erro
 		return marshal(buf, m.(proto.Message))
 	}
 	buffer := &out.x.buffer
-	out.x.usage.inTurn(buffer.Size(), func() { data, err = marshal(buf, out.message) })
+	out.x.usage.withCodec(buffer.Size(), func() { data, err = marshal(buf, out.message) })
 	buffer.AddEncoded(len(data))
 	return data, err
 }

@@ -356,8 +356,8 @@ func TestLargeMessagesDelayNoSmallOnes(t *testing.T) {
 		write := fmt.Sprintf(`{"lock": "L", "key": "k", "token": 1, "value": %q}`, strings.Repeat("v", memory.SmallBytes))
 		h.call("Write", "%s", write).ok()
 		usage := h.server.usageOf("user")
-		for range cap(usage.largeTurns) {
-			go usage.inTurn(memory.SmallBytes+1, func() { time.Sleep(time.Second) })
+		for range cap(usage.largeCodecs) {
+			go usage.withCodec(memory.SmallBytes+1, func() { time.Sleep(time.Second) })
 		}
 		synctest.Wait()
 

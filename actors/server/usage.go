@@ -77,34 +77,34 @@ type userUsage struct {
 	excessCalls gauge.Gauge
 	calls       [reservedCall + 1]gauge.Gauge
 	memory      memory.Account
-	// smallTurns and largeTurns are semaphores that limit how many of the user's messages are
+	// smallCodecs and largeCodecs are semaphores that limit how many of the user's messages are
 	// encoded or decoded at once. The user's excess calls wait here. Otherwise they would fill the
 	// Go scheduler's run queue and delay other users' calls.
-	smallTurns, largeTurns chan struct{}
-	rejections             *rate.Limiter
+	smallCodecs, largeCodecs chan struct{}
+	rejections               *rate.Limiter
 }
 
 func (s *Server) usageOf(user string) *userUsage {
 	usage, ok := s.usage.Load(user)
 	if !ok {
-		turns := max(1, runtime.GOMAXPROCS(0)/2)
+		n := max(1, runtime.GOMAXPROCS(0)/2)
 		usage, _ = s.usage.LoadOrStore(user, &userUsage{
-			smallTurns: make(chan struct{}, turns),
-			largeTurns: make(chan struct{}, turns),
-			rejections: rate.NewLimiter(rejectionRate, rejectionRate),
+			smallCodecs: make(chan struct{}, n),
+			largeCodecs: make(chan struct{}, n),
+			rejections:  rate.NewLimiter(rejectionRate, rejectionRate),
 		})
 	}
 	return usage.(*userUsage)
 }
 
-// inTurn waits for a slot in smallTurns or largeTurns and then calls f, which encodes or decodes a
-// message of the given size. A small message does not queue behind large ones.
-func (u *userUsage) inTurn(size int, f func()) {
-	turns := u.smallTurns
+// withCodec waits for a slot in smallCodecs or largeCodecs and then calls f, which encodes or
+// decodes a message of the given size. A small message does not queue behind large ones.
+func (u *userUsage) withCodec(size int, f func()) {
+	codecs := u.smallCodecs
 	if size > memory.SmallBytes {
-		turns = u.largeTurns
+		codecs = u.largeCodecs
 	}
-	turns <- struct{}{}
-	defer func() { <-turns }()
+	codecs <- struct{}{}
+	defer func() { <-codecs }()
 	f()
 }

@@ -65,12 +65,13 @@ type network struct {
 	failures   map[string]error // by address, since then
 }
 
-// A route is one way to an endpoint. Until it is known to work, attempts take turns on it, so that
-// many calls share a dial and add little load during an outage.
+// A route is one way to an endpoint. Until it is known to work, only one attempt at a time may
+// probe it, so that many calls share a dial and add little load during an outage.
 type route struct {
 	endpoint endpoint
-	// Keepalives have their own turn, so that a slow request cannot hold them back.
-	turn, keepAliveTurn chan struct{}
+	// These are full during such an attempt. Keepalives have their own, so that a slow request cannot
+	// hold them back.
+	probing, keepAliveProbing chan struct{}
 
 	conn     *conn     // nil until the route is used, and after its conn has been discarded
 	working  bool      // the latest attempt on conn was answered
@@ -157,27 +158,27 @@ func (n *network) reloadCredentials() {
 }
 
 // try sends an idempotent request on a route. While the member answers that it has no leader, try
-// stays with it and sends the request again, because the other members have none either. It gives up
-// if the route fails in any other way, or is discarded.
+// stays with it and sends the request again, because the other members have none either. It gives
+// up if the route fails in any other way, or is discarded.
 func (n *network) try(ctx context.Context, r *route, req *pb.Request) (Reply, error) {
 	began := time.Now()
 	c := n.conn(r)
 	ctx, cancel := timing.WithCancelOf(ctx, c.closed)
 	defer cancel()
 	for {
-		endTurn := func() {}
+		endProbe := func() {}
 		if working, _ := n.state(r); !working {
 			req = withoutParking(req)
-			endTurn = n.awaitTurn(ctx, r, req)
+			endProbe = n.beginProbe(ctx, r, req)
 		}
 		result, err := sendOnce(ctx, c, req)
 		canceled := errors.Is(ctx.Err(), context.Canceled)
 		// Reporting a failure could discard the route under a keepalive, which will report for itself.
-		spareKeepAlive := err != nil && !isLeaderless(err) && req.GetKeepAlive() == nil && len(r.keepAliveTurn) > 0
+		spareKeepAlive := err != nil && !isLeaderless(err) && req.GetKeepAlive() == nil && len(r.keepAliveProbing) > 0
 		if !canceled && !spareKeepAlive {
 			n.report(c, began, err)
 		}
-		endTurn()
+		endProbe()
 		if err != nil && canceled {
 			return result, context.Cause(ctx)
 		}
@@ -187,25 +188,25 @@ func (n *network) try(ctx context.Context, r *route, req *pb.Request) (Reply, er
 	}
 }
 
-// awaitTurn waits until the route works, it is the turn of req, or ctx is done. The caller must call
+// beginProbe waits until the route works, req may probe it, or ctx is done. The caller must call
 // end once it has reported the result.
-func (n *network) awaitTurn(ctx context.Context, r *route, req *pb.Request) (end func()) {
-	turn := r.turn
+func (n *network) beginProbe(ctx context.Context, r *route, req *pb.Request) (end func()) {
+	probing := r.probing
 	if req.GetKeepAlive() != nil {
-		turn = r.keepAliveTurn
+		probing = r.keepAliveProbing
 	}
 	select {
-	case turn <- struct{}{}:
+	case probing <- struct{}{}:
 	case <-ctx.Done():
 		return func() {}
 	}
 	working, resume := n.state(r)
 	if working {
-		<-turn
+		<-probing
 		return func() {}
 	}
 	timing.Sleep(ctx, time.Until(resume))
-	return func() { <-turn }
+	return func() { <-probing }
 }
 
 func (n *network) state(r *route) (working bool, resume time.Time) {

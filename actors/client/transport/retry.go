@@ -51,8 +51,8 @@ func (c *Call) finalError(err error, latest bool) error {
 		return nil
 	case isClientRejected(err) && !embedded:
 		// The latest attempt starts only once the earlier ones have had their time.
-		othersHadTheirTurn := c.race == nil || (latest && c.race.triedAll())
-		if !c.isRejected(err) || !othersHadTheirTurn {
+		triedOthers := c.race == nil || (latest && c.race.triedAll())
+		if !c.isRejected(err) || !triedOthers {
 			return nil
 		}
 		if c.rejected.IsZero() {

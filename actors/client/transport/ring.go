@@ -47,7 +47,7 @@ func listEndpoints(addresses []string, first int, resolver *resolve.Dialer) []en
 }
 
 func newRoute(e endpoint) *route {
-	return &route{endpoint: e, turn: make(chan struct{}, 1), keepAliveTurn: make(chan struct{}, 1)}
+	return &route{endpoint: e, probing: make(chan struct{}, 1), keepAliveProbing: make(chan struct{}, 1)}
 }
 
 // currentEndpoints returns the endpoints according to the latest lookups.

@@ -26,8 +26,8 @@
 //   - Ready jobs start oldest first, except that urgent and nested ones go ahead. At most
 //     maxStarting start at once, and fewer after a refusal; see quotaGate.
 //
-// Only the requests of older jobs crowd a lock. So a job cannot starve, even if its locks take
-// turns at being crowded. Those requests would be ahead of it in the service too, so holding it
+// Only the requests of older jobs crowd a lock. So a job cannot starve, even if one of its locks
+// is always crowded. Those requests would be ahead of it in the service too, so holding it
 // back adds no deadlock.
 package backlog
 
@@ -313,8 +313,8 @@ func (b *Backlog) settle(j *Job) {
 	j.state = outside
 }
 
-// passTurn lets the next ordered job for the lock of j go ahead.
-func (b *Backlog) passTurn(j *Job) {
+// admitNextOrdered lets the next ordered job for the lock of j go ahead.
+func (b *Backlog) admitNextOrdered(j *Job) {
 	l := b.locks[j.spec.First]
 	if l == nil || !j.spec.Ordered {
 		return

@@ -43,7 +43,7 @@ type state int
 
 const (
 	outside     state = iota // in the service, or not trying to get there
-	behindOlder              // an ordered job whose turn has not come
+	behindOlder              // an ordered job that waits for an older one
 	ready
 	held
 	starting
@@ -241,7 +241,7 @@ func (j *Job) accept() {
 	}
 	b.quota.accepted(j.round)
 	b.settle(j)
-	b.passTurn(j)
+	b.admitNextOrdered(j)
 }
 
 // Refused returns the job to the backlog because a quota is full. The job must have no session, or
@@ -290,7 +290,7 @@ func (j *Job) Leave() {
 		b.quota.abandoned(j.round)
 	}
 	b.settle(j)
-	b.passTurn(j)
+	b.admitNextOrdered(j)
 	b.count(j, "")
 }
 

@@ -233,7 +233,7 @@ class Client:
     ) -> Lease:
         """Like lock, but hold the lock until Lease.release is called or the process ends.
 
-        The lease belongs to no thread or task, so a second acquire of the lock waits its turn.
+        The lease belongs to no thread or task, so a second acquire of the lock waits in the queue.
         There is no option once, because a release does not show whether the work has succeeded.
         """
         lock = Lock(name, shared=shared, limit=limit, min_hold=min_hold, max_queue=max_queue, latest=latest)

@@ -108,7 +108,7 @@ func (b *batcher) add(calls []*sequencer.Call, inFlight int) bool {
 		q = new(queue)
 		b.queues[key] = q
 	}
-	// A large batch would have to take turns with the uploads of other users.
+	// A large batch would have to share the connection with the uploads of other users.
 	if q.bytes+size > largeRequestBytes {
 		b.send(q)
 	}

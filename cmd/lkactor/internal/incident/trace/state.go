@@ -16,9 +16,9 @@ import (
 // "lkactor explain" can show them as they were at one time. A size is a number of slots that an
 // admin has stored for a semaphore. The zero value is empty.
 type State struct {
-	claims map[holder]*Claim
-	queues map[string][]*Claim // by lock: the requests, in queue order
-	sizes  map[string]*Claim   // by lock
+	entries map[holder]*Entry
+	queues map[string][]*Entry // by lock: the requests, in queue order
+	sizes  map[string]*Entry   // by lock
 	added  int
 }
 
@@ -27,15 +27,15 @@ type LockState struct {
 	Event   string   `json:"event"` // always "state", to tell it from an [Event] in JSON output
 	At      Time     `json:"at"`
 	Lock    string   `json:"lock"`
-	Holders []*Claim `json:"holders"`
-	Waiters []*Claim `json:"waiters"` // in queue order
-	MinHold *Claim   `json:"min_hold,omitzero"`
+	Holders []*Entry `json:"holders"`
+	Waiters []*Entry `json:"waiters"` // in queue order
+	MinHold *Entry   `json:"min_hold,omitzero"`
 	Pool
 }
 
-// A Claim is a lease, a queued request, a minimum hold or a size, in the form of the event that
+// An Entry is a lease, a queued request, a minimum hold or a size, in the form of the event that
 // began it.
-type Claim struct {
+type Entry struct {
 	Event
 	Revoked bool `json:"revoked,omitzero"`
 	// Circular marks a holder of a semaphore that waits, through other clients, for the semaphore's
@@ -48,10 +48,10 @@ type Claim struct {
 
 // Add applies the next event.
 func (s *State) Add(e *Event) {
-	if s.claims == nil || e.Kind == Gap {
-		s.claims = make(map[holder]*Claim)
-		s.queues = make(map[string][]*Claim)
-		s.sizes = make(map[string]*Claim)
+	if s.entries == nil || e.Kind == Gap {
+		s.entries = make(map[holder]*Entry)
+		s.queues = make(map[string][]*Entry)
+		s.sizes = make(map[string]*Entry)
 	}
 	key := holder{e.Lock, e.Client}
 	if e.Kind == MinHoldStarted || e.Kind == MinHoldEnded {
@@ -61,21 +61,21 @@ func (s *State) Add(e *Event) {
 	case Queued, Granted, MinHoldStarted:
 		s.remove(key)
 		s.added++
-		c := &Claim{Event: *e, Revoked: e.revoked, order: s.added}
-		s.claims[key] = c
+		c := &Entry{Event: *e, Revoked: e.revoked, order: s.added}
+		s.entries[key] = c
 		if e.Kind == Queued {
 			s.enqueue(c)
 		}
 	case Released, Expired, Withdrawn, Moved, Replaced, Skipped, MinHoldEnded:
 		s.remove(key)
 	case SizeSet:
-		c := &Claim{Event: *e}
+		c := &Entry{Event: *e}
 		c.others = nil // those jobs may stop waiting while the size stays
 		s.sizes[e.Lock] = c
 	case SizeRemoved:
 		delete(s.sizes, e.Lock)
 	case Renewed, Revoked:
-		if c := s.claims[key]; c != nil {
+		if c := s.entries[key]; c != nil {
 			c.Expires = e.Expires
 			if e.Kind == Revoked {
 				c.Revoked = true
@@ -87,7 +87,7 @@ func (s *State) Add(e *Event) {
 // enqueue puts a request at its position. That need not be the end: a higher version takes the
 // place of the request that it replaces (N13), and a request for several locks that comes from
 // another queue is placed by its original arrival (N15).
-func (s *State) enqueue(c *Claim) {
+func (s *State) enqueue(c *Entry) {
 	queue := s.queues[c.Lock]
 	i := len(queue)
 	if c.position > 0 {
@@ -97,8 +97,8 @@ func (s *State) enqueue(c *Claim) {
 }
 
 func (s *State) remove(key holder) {
-	c := s.claims[key]
-	delete(s.claims, key)
+	c := s.entries[key]
+	delete(s.entries, key)
 	if c == nil || c.Kind != Queued {
 		return
 	}
@@ -121,21 +121,21 @@ func (s *State) Locks(at Time, lock, client string) []*LockState {
 			c.order = s.added + 1 + i
 		}
 	}
-	claims := slices.Collect(maps.Values(s.claims))
-	claims = slices.AppendSeq(claims, maps.Values(s.sizes))
-	slices.SortFunc(claims, func(a, b *Claim) int {
+	entries := slices.Collect(maps.Values(s.entries))
+	entries = slices.AppendSeq(entries, maps.Values(s.sizes))
+	slices.SortFunc(entries, func(a, b *Entry) int {
 		return cmp.Or(strings.Compare(a.Lock, b.Lock), cmp.Compare(a.order, b.order))
 	})
-	s.markCircular(claims)
+	s.markCircular(entries)
 	involved := make(map[string]bool)
-	for _, c := range claims {
+	for _, c := range entries {
 		if c.Involves(lock, client) {
 			involved[c.Lock] = true
 		}
 	}
 
 	var locks []*LockState
-	for _, c := range claims {
+	for _, c := range entries {
 		if !involved[c.Lock] {
 			continue
 		}
@@ -157,25 +157,25 @@ func (s *State) Locks(at Time, lock, client string) []*LockState {
 	return locks
 }
 
-// markCircular sets Circular in the claims, which must be sorted by lock, with the requests last
+// markCircular sets Circular in the entries, which must be sorted by lock, with the requests last
 // and in queue order.
-func (s *State) markCircular(claims []*Claim) {
+func (s *State) markCircular(entries []*Entry) {
 	// A holder can be circular only if a waiter could be granted the lock while that holder stays.
-	mayPassHolders := func(c *Claim) bool {
+	mayPassHolders := func(c *Entry) bool {
 		return c.Kind == Queued && c.options.Limit > 0 && s.sizeOf(c.Lock).Limit(c.options.Limit) != 1
 	}
-	if !slices.ContainsFunc(claims, mayPassHolders) {
+	if !slices.ContainsFunc(entries, mayPassHolders) {
 		return
 	}
-	// Rebuild the service's own wait-for graph from the claims, so that its search is not
+	// Rebuild the service's own wait-for graph from the entries, so that its search is not
 	// implemented twice.
 	var graph deadlock.Graph
 	var response deadlock.Response
 	var search deadlock.FindCircular
 	clients := make(map[string]*lease.ClientInfo)
 	types := map[Kind]lease.EventType{Queued: lease.EventQueued, Granted: lease.EventGranted}
-	for i, c := range claims {
-		if i == 0 || claims[i-1].Lock != c.Lock {
+	for i, c := range entries {
+		if i == 0 || entries[i-1].Lock != c.Lock {
 			search.Locks = append(search.Locks, len(search.Locks))
 		}
 		if clients[c.Client] == nil {
@@ -193,7 +193,7 @@ func (s *State) markCircular(claims []*Claim) {
 	if _, err := graph.Handle(&search, &response); err != nil {
 		return
 	}
-	for _, c := range claims {
+	for _, c := range entries {
 		c.Circular = c.Kind == Granted && response.Circular[c.Lock][clients[c.Client]]
 	}
 }
