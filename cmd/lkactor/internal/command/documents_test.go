@@ -39,10 +39,16 @@ func compareWithFile(t *testing.T, file, want string) {
 	}
 }
 
+// connectionFlag matches the help of a flag that the reference lists only once.
+var connectionFlag = regexp.MustCompile(`(?m)^ +--(api-key-file|ca|cert|connect-timeout|key|server) .*\n( {20,}\S.*\n)*`)
+
 // appendHelp appends a section with the help of cmd, and one for each of its subcommands.
 func appendHelp(t *testing.T, page *strings.Builder, cmd *cobra.Command) {
 	args := strings.Fields(cmd.CommandPath())[1:]
 	_, help, _ := invoke(t, append(args, "--help"), nil)
+	if cmd.Flags().Lookup("connect-timeout") != nil {
+		help = connectionFlag.ReplaceAllString(help, "") + "\nIt also takes the connection flags."
+	}
 	title := cmd.CommandPath()
 	if cmd.Name() == "exit-codes" {
 		title = "Exit codes"
@@ -61,6 +67,8 @@ func TestCommandReference(t *testing.T) {
 	introduction, _, _ := strings.Cut(readFile(t, document), "\n## ")
 	var page strings.Builder
 	page.WriteString(introduction)
+	_, help, _ := invoke(t, []string{"locks", "--help"}, nil)
+	fmt.Fprintf(&page, "\n## Connection flags\n\n```\n%s```\n", strings.Join(connectionFlag.FindAllString(help, -1), ""))
 	appendHelp(t, &page, newRoot())
 	compareWithFile(t, document, page.String())
 }
