@@ -244,9 +244,8 @@ func (m *metrics) recordEvent(e *lease.Event) {
 		m.aborting = false
 		// A request that never waits, or takes the place of another, does not lengthen the queue.
 		replaces := e.Detail != nil && e.Detail.Predecessor != nil
-		// A set, which is one request for several locks, counts only in its first queue. It can
-		// join a later one ahead of younger requests, and its position is then not that queue's
-		// length (N15).
+		// A set counts only in its first queue. It can join a later one ahead of younger requests, and
+		// its position is then not that queue's length (N15).
 		hasWaited := e.Since < e.At
 		if e.Cause == 0 && !replaces && !hasWaited {
 			m.queueLength.Record(ctx, float64(e.Position))

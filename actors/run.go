@@ -17,10 +17,10 @@ import (
 // Column give the position, starting at 1.
 type SyntaxError = oplog.SyntaxError
 
-// Run runs a plain operation log, which is a script of timed lock operations, against a fresh lock
-// service, as "lkactor replay" does. The log is a JSON array of operations such as ["acquire", 0,
-// "etl-a", "exports/daily", 30], with times in whole seconds. Run returns a compact JSON array with
-// one result for each operation. See docs/guides/replay.md.
+// Run runs a plain operation log against a fresh lock service, as "lkactor replay" does. The log is
+// a JSON array of operations such as ["acquire", 0, "etl-a", "exports/daily", 30], with times in
+// whole seconds. Run returns a compact JSON array with one result for each operation. See
+// docs/guides/replay.md.
 //
 // The service runs on actors in system, or without actors if system is nil. The results are the
 // same. Calls share no state, so they may run concurrently, also in one system.

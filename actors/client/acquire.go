@@ -178,10 +178,10 @@ func (s *Session) nextSeq() uint64 {
 	return s.seq
 }
 
-// beginAcquire waits until no acquire is in progress and all cleanups, the session's earlier
-// releases and cancels, are acknowledged. The service remembers only a session's last acquire, so a
-// new one would withdraw the one in progress, and a cancel that arrived after it would be rejected.
-// An acquire that overtook the release of its lock would fail with ALREADY_HELD.
+// beginAcquire waits until no acquire is in progress and all cleanups are acknowledged. The service
+// remembers only a session's last acquire, so a new one would withdraw the one in progress, and a
+// cancel that arrived after it would be rejected. An acquire that overtook the release of its lock
+// would fail with ALREADY_HELD.
 //
 // If beginAcquire returns nil, the caller must receive from s.acquiring when it is done.
 func (s *Session) beginAcquire(ctx context.Context) error {

@@ -53,7 +53,7 @@ func (c Claim) request(sessionID string, seq uint64) *pb.AcquireRequest {
 	return req
 }
 
-// message returns c as a member of a set, which is one request for several locks.
+// message returns c as a member of a set.
 func (c Claim) message() *pb.Claim {
 	m := &pb.Claim{
 		Lock:     c.lock,

@@ -164,10 +164,10 @@ func (s *Session) sendClose(expired bool) (*pb.CloseSessionResponse, error) {
 		return s.client.transport.NewCall(ctx, req, s.retryAfter()).Run(context.Background())
 	}
 
-	// Send the cleanups, which are the unacknowledged releases and cancels, before CloseSession.
-	// They can clear the minimum hold of a lease that the application never used, whereas
-	// CloseSession would leave it, and the lock would stay unavailable (N10). First wait for an
-	// acquire that Close has just interrupted, because it adds a cleanup of its own.
+	// Send the cleanups before CloseSession. They can clear the minimum hold of a lease that the
+	// application never used, whereas CloseSession would leave it, and the lock would stay unavailable
+	// (N10). First wait for an acquire that Close has just interrupted, because it adds a cleanup of
+	// its own.
 	select {
 	case s.acquiring <- struct{}{}: // never drained, because the session has ended
 	case <-ctx.Done():

@@ -14,8 +14,7 @@ import (
 // This file has the calls that only read the service's state: single locks and sessions, lists, and
 // the stream of events.
 
-// watchPoll is how long the service may park one poll of Watch, that is, hold it open while it
-// waits for an event.
+// watchPoll is how long the service may park one poll of Watch.
 const watchPoll = 10 * time.Second
 
 // GetLock returns the holders and waiters of a lock. A lock that was never used has none.
@@ -41,9 +40,9 @@ func (c *Client) GetWaitChain(ctx context.Context, id string) (*WaitChain, error
 }
 
 // Locks iterates in name order over the locks that start with prefix and have a holder, waiter,
-// minimum hold (see [MinHold]) or stored size (see [Client.SetPoolSize]). It reads a page at a
-// time, so a long list is not a snapshot. An error ends the iteration. Each lock lists at most 10
-// holders and 10 waiters; HolderCount and WaiterCount have the totals.
+// minimum hold or stored size (see [Client.SetPoolSize]). It reads a page at a time, so a long list
+// is not a snapshot. An error ends the iteration. Each lock lists at most 10 holders and 10
+// waiters; HolderCount and WaiterCount have the totals.
 func (c *Client) Locks(ctx context.Context, prefix string) iter.Seq2[*LockStatus, error] {
 	return c.locks(ctx, &pb.ListLocksRequest{Prefix: prefix})
 }

@@ -17,8 +17,7 @@ import (
 // the local deadlines of its leases, and shows which of them were revoked. A timer starts each
 // keepalive, so an idle session needs no goroutine.
 //
-// An acquire that waits is a series of long polls, each of which the service parks (holds open) for
-// a while. Polls extend the session too, so they can substitute for keepalives.
+// The polls of a waiting acquire extend the session too, so they can substitute for keepalives.
 //
 // This file also records why keepalives were late, so that the error for an expired lease can tell
 // a stalled process from an unreachable service.

@@ -8,9 +8,6 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// A job with the option Once is skipped if the service has a record that its value, such as a date,
-// is done. This file writes that record after the work has succeeded.
-
 // recordTimeout limits the attempts to record the value of [Once].
 const recordTimeout = 30 * time.Second
 

@@ -58,8 +58,8 @@ func (l *Lease) release(ctx context.Context, skipMinHold bool) error {
 	l.released = true
 	tracked := l.remove()
 	// A lease that is no longer tracked has ended or is already being released, so it needs no
-	// request. Abandon sends one anyway, to clear the minimum hold, which keeps a lock unavailable
-	// even after its lease has ended (N10).
+	// request. Abandon sends one anyway, because such a lease may still have a minimum hold to clear
+	// (N10).
 	needsRequest := tracked || skipMinHold
 	if !first || !needsRequest {
 		s.mu.Unlock()

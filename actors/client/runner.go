@@ -16,8 +16,7 @@ import (
 )
 
 // This file implements Client.Run. A job first waits in the client's backlog, which keeps too many
-// jobs from reaching the service at once. It starts over if it becomes a victim, that is, if the
-// service aborts it to break a deadlock.
+// jobs from reaching the service concurrently. The job starts over if it becomes a deadlock victim.
 
 const (
 	// The range of a deadlock victim's backoff, before jitter.
@@ -42,8 +41,7 @@ const (
 //	    ▲  (unless it has a session)                      │
 //	    └─────────────────────── victim ──────────────────┘
 //
-// The service aborts the youngest session of a deadlock. A victim keeps its session and so its age,
-// which means that newer jobs cannot starve it.
+// A victim keeps its session and so its age, which means that newer jobs cannot starve it.
 type runner struct {
 	client *Client
 	job    Job // with its defaults, and its locks in name order

@@ -14,7 +14,7 @@ import (
 
 // This file tracks what a caller is waiting for, so that the log, OnWait and the error after a
 // timeout can name it. The obstacle is a busy lock or a full quota. It comes from a poll of the
-// acquire, or from the backlog, in which jobs wait inside the process.
+// acquire, or from the backlog.
 
 // longWait is how long a caller waits before the client reports who holds the lock.
 const longWait = 3 * time.Second

@@ -45,8 +45,8 @@ func (j backend) Start(replica *sequencer.Replica) error {
 	return nil
 }
 
-// Append implements [sequencer.Journal]. It logs a proposal, which is a batch of commands, as one
-// Raft entry, and waits until that has been applied.
+// Append implements [sequencer.Journal]. It logs a proposal as one Raft entry, and waits until that
+// has been applied.
 func (j backend) Append(proposal *pb.Proposal) error {
 	p := j.running.Load()
 	data, err := p.applier.Encode(proposal)

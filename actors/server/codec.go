@@ -31,7 +31,7 @@ type inbound struct {
 }
 
 // decode returns the request in a new message of the same type as prototype. It drops the encoded
-// form, because the call may be a long poll, which stays open for a long time.
+// form, because the call may be parked for a long time.
 func decode[Req proto.Message](x *exchange, in *inbound, prototype Req) (req Req, err error) {
 	req = prototype.ProtoReflect().New().Interface().(Req)
 	if len(in.data) > 0 {

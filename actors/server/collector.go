@@ -8,13 +8,12 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
-// A collector carries the responses for a batch of requests from the sequencer, the engine's actor
-// that answers them, to the HTTP handler. It buffers them, because the sequencer must not block. It
-// holds at most one response per request.
+// A collector carries the responses for a batch of requests from the sequencer to the HTTP handler.
+// It buffers them, because the sequencer must not block. It holds at most one response per request.
 //
-// A request is in flight until it is answered or parked. A parked request has become a long poll,
-// such as an acquire that waits for its lock. The collector wakes the handler only when no request
-// is in flight, so the immediate responses are sent together, and no long poll delays them.
+// A request is in flight until it is answered or parked. The collector wakes the handler only when
+// no request is in flight, so the immediate responses are sent together, and no long poll delays
+// them.
 type collector struct {
 	x     *exchange     // the HTTP request that carries the batch
 	ready chan struct{} // holds a value when the handler should call take

@@ -71,8 +71,8 @@ func (s *Server) authenticated(next http.Handler) http.Handler {
 			}
 		}
 
-		// Each class of call has its own count, so other calls cannot crowd out keepalives. A batch
-		// or an acquire may be parked, that is, held open as a long poll, once for each session.
+		// Each class of call has its own count, so other calls cannot crowd out keepalives. A batch or an
+		// acquire may be parked once for each session.
 		calls := &x.usage.calls[x.class]
 		limit := quota.InFlight + quota.Watches
 		if x.class == mixedCall {

@@ -19,8 +19,6 @@ import (
 )
 
 // This file serves the RPCs about locks and sessions, by passing them to the engine's sequencer.
-// The sequencer may park a request: it holds it as a long poll, and answers when the lock is
-// granted, an event happens or the poll times out.
 
 const (
 	// progressInterval is the longest silence on a Watch stream. An idle stream then gets a message

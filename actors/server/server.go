@@ -3,7 +3,8 @@
 // One port carries the LockService and AdminService over Connect and gRPC, gRPC health and
 // reflection, the probes /healthz and /readyz, and the web console. The server keeps no client
 // state: it authenticates a request, checks the user's role, and passes the request to the engine.
-// On a follower, the engine forwards it to the leader.
+// On a follower, the engine forwards it to the leader. The engine either answers a request or parks
+// it, which means that it holds the request as a long poll and answers later.
 package server
 
 import (

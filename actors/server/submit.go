@@ -9,8 +9,7 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
-// This file passes requests to the engine and waits for their responses. The engine either answers
-// a request or parks it, which means that it holds it as a long poll and answers later.
+// This file passes requests to the engine and waits for their responses.
 
 func errStopping() *pb.Error {
 	return pb.Errorf(pb.Reason_REASON_STOPPED, "server is shutting down")

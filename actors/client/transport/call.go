@@ -20,9 +20,8 @@ const (
 )
 
 const (
-	// attemptTimeout limits an attempt on a route (one connection to a member), and a dial. It is
-	// generous, because a busy member accepts connections in order, so a new one would only be
-	// served later.
+	// attemptTimeout limits an attempt on a route, and a dial. It is generous, because a busy member
+	// accepts connections in order, so a new one would only be served later.
 	attemptTimeout = 20 * time.Second
 	// A retry over a RoundTripper, as for an embedded engine, is abandoned after maxOverlap retry
 	// intervals, which limits how many are in flight.
@@ -49,8 +48,8 @@ type Reply struct {
 //	timer:   |-- retryAfter --| attempt 2 --x fails              |
 //	timer:                                  |- backoff -| attempt 3 --> response
 //
-// Only the first attempt may be parked, that is, held by the service as a long poll. A retry must
-// be answered at once, or a healthy service would look silent again.
+// Only the first attempt may be parked. A retry must be answered immediately, or a healthy service
+// would look silent again.
 type Call struct {
 	// Parked is how long the service may park the request. It may be set before Run.
 	Parked time.Duration

@@ -19,10 +19,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
-// This file is the HTTP layer below a route, which is one of the client's ways to reach a member.
-// It makes single attempts, and translates the failures of TLS, proxies and HTTP into the errors by
-// which retry.go decides. Above all, it tells a request that was never sent from one whose outcome
-// is unknown.
+// This file is the HTTP layer below a route. It makes single attempts, and translates the failures
+// of TLS, proxies and HTTP into the errors by which retry.go decides. Above all, it tells a request
+// that was never sent from one whose outcome is unknown.
 
 const (
 	// pingAfter is the silence before an HTTP/2 ping. A canceled call leaves such a connection
@@ -37,9 +36,9 @@ const (
 	maxResponseBytes = 64 << 20 // per message
 )
 
-// immediateHeader marks a call that the server never parks, that is, never holds open as a long
-// poll. It is needed only if a proxy cannot tell that from the procedure name. A proxy can then
-// avoid a member on which such calls accumulate; see docs/deploy/nginx.conf.
+// immediateHeader marks a call that the server never parks. It is needed only if a proxy cannot
+// tell that from the procedure name. A proxy can then avoid a member on which such calls
+// accumulate; see docs/deploy/nginx.conf.
 const immediateHeader = "Lkactor-Immediate"
 
 type immediateKey struct{}

@@ -30,9 +30,9 @@ const (
 
 var errReplaced = errors.New("the client has switched connections")
 
-// A network is a ring of routes to the service, one of which is the current one. A route is a
-// separate pool of connections to one endpoint, which is usually one member. The ring has every
-// endpoint at least twice, so the way around a silent connection is just another route.
+// A network is a ring of routes to the service, one of which is the current one. Calls try the
+// routes in the order of the ring. The ring has every endpoint at least twice, so the way around a
+// silent connection is just another route.
 //
 // A network has no goroutine and sends nothing by itself. Each call chooses its own routes (see
 // race), and the one on which it succeeds becomes the current one.
@@ -65,8 +65,9 @@ type network struct {
 	failures   map[string]error // by address, since then
 }
 
-// A route is one way to an endpoint. Until it is known to work, only one attempt at a time may
-// probe it, so that many calls share a dial and add little load during an outage.
+// A route is a separate pool of connections to one endpoint, which is usually one member. Until the
+// route is known to work, only one attempt at a time may probe it, so that many calls share a dial
+// and add little load during an outage.
 type route struct {
 	endpoint endpoint
 	// These are full during such an attempt. Keepalives have their own, so that a slow request cannot

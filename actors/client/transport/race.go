@@ -8,8 +8,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/internal/timing"
 )
 
-// A race chooses the routes for the attempts of one call. A route is a connection to one member;
-// see network. The call's mutex guards the race.
+// A race chooses the routes for the attempts of one call. The call's mutex guards the race.
 //
 // A client cannot tell a frozen member, a dropped connection and a busy cluster apart: all are
 // silent. So it does not try to. It sends the request itself on more and more routes, and the first

@@ -7,9 +7,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/internal/resolve"
 )
 
-// This file builds a network's ring of routes from the configured addresses. A route is a separate
-// pool of connections to one server, and the ring is the order in which a call tries them. Every
-// server has at least two, so that a call can get around a silent connection.
+// This file builds a network's ring of routes from the configured addresses.
 //
 // A DNS name counts as one endpoint for each of its servers. Dialing its addresses in order would
 // not do, because a frozen member still accepts connections.

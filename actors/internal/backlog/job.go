@@ -13,9 +13,8 @@ import (
 // This file is the API through which a job of the client reports its progress to the backlog, and
 // waits there until it may ask the service for its locks.
 
-// maxStall is how long a nested job, which runs inside the work of another, waits for a quota while
-// no job is granted or ends. The jobs that wait for its caller may be what fills the quota, and no
-// wait-for graph shows that cycle.
+// maxStall is how long a nested job waits for a quota while no job is granted or ends. The jobs
+// that wait for its caller may be what fills the quota, and no wait-for graph shows that cycle.
 const maxStall = time.Minute
 
 // ErrStalled means that a nested job has stopped waiting for a quota.

@@ -1,5 +1,5 @@
-// Package journaltest lets the tests of this module give an engine a journal of their own, the log
-// that makes commands durable. The package is plumbing, with no compatibility promise.
+// Package journaltest lets the tests of this module give an engine a journal of their own. The
+// package is plumbing, with no compatibility promise.
 package journaltest
 
 import "github.com/leasekeeper/lkactor/sequencer"

@@ -15,9 +15,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// This file generates random command logs for a live engine, that is, a running service with
-// sessions. Tests run each log through the engine and the reference model, and compare the
-// responses.
+// This file generates random command logs for a live engine. Tests run each log through the engine
+// and the reference model, and compare the responses.
 
 // Most durations and clock steps are multiples of quantum, so that deadlines often coincide.
 const quantum = 100 * time.Millisecond
@@ -39,7 +38,7 @@ type LiveProfile struct {
 	limits   []uint32 // of the shared acquires, if not the usual mix
 	mutate   int      // percentage of requests with one field set to a boundary value
 	skips    int      // percentage of exclusive acquires with the option latest or once
-	sets     int      // percentage of acquires that name a set of several locks
+	sets     int      // percentage of acquires that name a set
 	finishes int      // percentage of actions before which a holder releases
 	resizes  int      // percentage of actions before which an admin resizes a lock
 	delay    int      // percentage of requests that arrive late or never

@@ -6,11 +6,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// This file generates the commands that resize a pool, that is, override the number of a
-// semaphore's slots. The size 0 pauses the pool. Most of the file is setups for the deadlocks that
-// a resize can cause, which random actions rarely reach. In them, a table is any other lock, inside
-// holds a slot, outside waits for one, and mover asks for a set of several locks. A set has its
-// turn when the lock at which it waits could be granted.
+// This file generates the commands that resize a pool. Most of the file is setups for the deadlocks
+// that a resize can cause, which random actions rarely reach. In them, a table is any other lock,
+// inside holds a slot, outside waits for one, and mover asks for a set.
 
 // slotOf returns a claim on one slot of a semaphore.
 func slotOf(lock string, limit uint32) *pb.Claim {
@@ -93,9 +91,8 @@ func (g *liveGen) resizeGivesTurn() {
 	g.send("admin", &pb.ResizeRequest{Lock: pool})
 }
 
-// raiseGivesTurn makes room in a pool for a set that holds its earlier locks while it waits for the
-// next. The set then closes a deadlock at that next lock. The resize is not the cause of that
-// deadlock (N15, N16).
+// raiseGivesTurn makes room in a pool for a set that keeps its locks. The set then closes a
+// deadlock at its next lock. The resize is not the cause of that deadlock (N15, N16).
 func (g *liveGen) raiseGivesTurn() {
 	const pool, table, next = "L0", "L1", "L2"
 	roles := g.shuffledClients()

@@ -8,10 +8,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// This file generates sets: acquires of several locks. A set waits in one queue at a time. When
-// that lock could be granted, the set has its turn, and moves to another queue if another of its
-// locks is busy. Some sets keep instead: they take their locks in order, and hold them while they
-// wait (N15). The setups below build the cases that random actions rarely reach.
+// This file generates sets (N15); see lease.Claim. The setups below build the cases that random
+// actions rarely reach.
 
 // single returns a request that has the claim in its own fields, and not in a set.
 func single(c *pb.Claim) *pb.AcquireRequest {
@@ -66,7 +64,7 @@ func (g *liveGen) releaseLock(c *client, lock string) {
 	}
 }
 
-// restlessSets makes a few sets move about as often as they may. Two sessions take turns in holding
+// restlessSets makes a few sets move about as often as they may. Two sessions alternate in holding
 // two of their locks, so that one is always busy.
 func (g *liveGen) restlessSets() {
 	holders := g.clients[:2]

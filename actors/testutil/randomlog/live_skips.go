@@ -10,9 +10,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// This file generates the options by which a lock skips a request. A higher version (latest)
-// replaces a lower one, and a value (once) is skipped after it has been marked as done. The lock
-// keeps both in stored values, its records, which users can overwrite.
+// This file generates the options latest and once, by which a lock skips a request. The lock keeps
+// their state in stored values, its records, which users can overwrite.
 
 // version returns one of a few versions that rise with the log, so that requests arrive both in and
 // out of order (N13).

@@ -18,8 +18,8 @@ const maxMixRun = 40
 // stream selects this package's PCG sequence.
 const stream = 0x6c6b6163746f72
 
-// Log returns 5 to 200 random JSON-encoded operations, a plain log as "lkactor replay" runs it. The
-// result depends only on seed and p.
+// Log returns a random plain log of 5 to 200 JSON-encoded operations. The result depends only on
+// seed and p.
 func Log(seed uint64, p Profile) [][]byte {
 	rng := rand.New(rand.NewPCG(seed, stream))
 	size := minOps + rng.IntN(maxOps-minOps+1)

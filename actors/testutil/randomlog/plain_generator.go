@@ -20,9 +20,8 @@ const (
 	maxSkip = 10_000
 )
 
-// A plainGen builds one random plain log, the JSON operations that "lkactor replay" runs. It runs
-// each operation through the reference model, so that it can aim the next one at a client that
-// holds or awaits a lock.
+// A plainGen builds one random plain log. It runs each operation through the reference model, so
+// that it can aim the next one at a client that holds or awaits a lock.
 type plainGen struct {
 	rng   *rand.Rand
 	p     Profile

@@ -2,9 +2,6 @@ package randomlog
 
 import "fmt"
 
-// This file generates repeats. A repeat runs a template, an operation without a timestamp, many
-// times, and replaces placeholders such as {i} with the number of the run.
-
 // repeat logs a valid repeat. Its last run is often later than the next operation's timestamp
 // (O11).
 func (g *plainGen) repeat() {

@@ -5,9 +5,6 @@ import (
 	"fmt"
 )
 
-// This file models the acquire operation of a replayed log. Rule numbers refer to
-// docs/reference/rules.md.
-
 // acquire grants or queues a request and resolves any deadlock (Q1, C1, C2, D).
 func (s *Service) acquire(args []json.RawMessage) string {
 	if len(args) != 3 && len(args) != 4 {

@@ -9,8 +9,7 @@ import (
 	"strings"
 )
 
-// Case is a plain log, the operations that "lkactor replay" runs, with expected results that were
-// derived from the rules by hand.
+// Case is a plain log with expected results that were derived from the rules by hand.
 type Case struct {
 	Name   string   // the file name without .json
 	Why    string   // the rule that the case tests, and the bug that it would catch

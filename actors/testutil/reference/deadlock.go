@@ -1,7 +1,6 @@
 package reference
 
-// This file models deadlocks in a replayed log, where every cycle is one. It rebuilds the graph for
-// each victim, because the model is a test oracle and must be obvious rather than fast.
+// This file models deadlocks in a plain log, where every cycle is a deadlock.
 
 // resolve breaks every cycle through a newly queued requester and returns the victims in abort
 // order (D3 to D6).

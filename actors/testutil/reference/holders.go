@@ -5,8 +5,7 @@ import (
 	"fmt"
 )
 
-// This file models the renew and release operations of a replayed log. Rule numbers refer to
-// docs/reference/rules.md.
+// This file models the renew and release operations of a plain log.
 
 // renew sets a lease's expiry to now + ttl (L2, L3).
 func (s *Service) renew(args []json.RawMessage) string {

@@ -12,8 +12,7 @@ import (
 // never is the deadline of something that does not expire.
 const never = time.Duration(math.MaxInt64)
 
-// Live models a live engine, a running service with sessions, as an oracle for tests (E4, N). It is
-// not safe for concurrent use.
+// Live models a live engine (E4, N). It is not safe for concurrent use.
 //
 // It omits what the rules leave to the implementation. Responses have no error messages, revisions
 // or cycles (see [Live.CheckCycle]), lists are not paginated, and the only event is Resized.
@@ -66,9 +65,7 @@ type arguments struct {
 	once     string
 }
 
-// An acquisition is one acquire, for one lock or for a set of several (N5, N15). A set waits in one
-// queue at a time, and moves between them. If it keeps, it holds its earlier locks while it waits
-// for the next.
+// An acquisition is one acquire, for one lock or for a set (N5, N15).
 type acquisition struct {
 	session  *session
 	seq      uint64

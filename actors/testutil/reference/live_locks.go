@@ -45,8 +45,8 @@ func (m *Live) advanceQueues() {
 	}
 }
 
-// advanceQueue applies Q3 to one lock. It grants from the head of the queue, but stops at a request
-// for several locks, which takeTurns handles (N15).
+// advanceQueue applies Q3 to one lock. It grants from the head of the queue, but stops at a set,
+// which takeTurns handles (N15).
 func (m *Live) advanceQueue(lock string) {
 	for _, c := range onLock(m.queue, lock) {
 		if c.request.isSet() || !m.compatible(c) {

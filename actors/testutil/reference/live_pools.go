@@ -8,9 +8,6 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// This file models Resize. A pool is a semaphore, and its size is a number of slots that an admin
-// stores to override the limits of its requests. The size 0 pauses the pool.
-
 // unbounded is the limit of a request that no number of holders keeps waiting (N11).
 const unbounded = math.MaxUint32
 

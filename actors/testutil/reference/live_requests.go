@@ -127,8 +127,7 @@ func invalidField(req *pb.Request) string {
 	return ""
 }
 
-// checkLocks accepts one lock, a list of locks, or neither a lock nor an option, as in a retry
-// (N15).
+// checkLocks accepts one lock, a set, or neither a lock nor an option, as in a retry (N15).
 func checkLocks(r *pb.AcquireRequest) string {
 	inline := inlineClaim(r)
 	if len(r.Locks) == 0 {

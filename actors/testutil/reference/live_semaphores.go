@@ -6,8 +6,7 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// This file models which cycles through a semaphore are deadlocks. Its waiter does not need every
-// holder to leave, so some are harmless.
+// This file models which cycles through a semaphore are deadlocks. See live_deadlock.go.
 
 // need returns the number of holders that keep a queued request waiting (N11, N16).
 func (m *Live) need(waiter *claim) uint32 {

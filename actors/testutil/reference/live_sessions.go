@@ -9,7 +9,7 @@ import (
 )
 
 // This file models the requests about sessions and their leases. Calls of note only count the
-// special cases that a test has reached. Rule numbers refer to docs/reference/rules.md.
+// special cases that a test has reached.
 
 // openSession starts a session with the next age (N1).
 func (m *Live) openSession(id, user string, req *pb.OpenSessionRequest) *pb.Response {

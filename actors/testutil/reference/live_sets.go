@@ -8,10 +8,10 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// This file models how an acquire is granted or queued, in particular a set: an acquire of several
-// locks (N15). A set waits in one queue at a time. It has its turn when that lock could be granted,
-// and then either gets all its locks or moves to the queue of one that is busy. A set that keeps
-// takes its locks in order instead, and holds them while it waits for the next.
+// This file models how an acquire is granted or queued, in particular a set (N15). A set has its
+// turn when the lock for which it is queued could be granted, and then either gets all its locks or
+// moves to the queue of one that is busy. A set that keeps takes its locks in order instead, and
+// holds them while it waits for the next.
 
 // maxMoves is the number of moves after which a set keeps its locks (N15).
 const maxMoves = 16

@@ -5,9 +5,7 @@ import (
 	"errors"
 )
 
-// Service models a plain engine, which runs JSON operations with their own timestamps as "lkactor
-// replay" does (E1). Tests compare the real engine's results with its own. It is not safe for
-// concurrent use.
+// Service models a plain engine (E1). It is not safe for concurrent use.
 type Service struct {
 	now     int64
 	started bool // whether any operation has set now yet (O4)

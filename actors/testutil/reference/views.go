@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// This file models the inspect, status, write and read operations of a replayed log.
+// This file models the inspect, status, write and read operations of a plain log.
 
 // inspect returns a lock's holders in token order and its queue in arrival order.
 func (s *Service) inspect(args []json.RawMessage) string {

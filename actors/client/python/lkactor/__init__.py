@@ -3,6 +3,8 @@
     with lkactor.Client().lock("exports/daily", timeout=600) as lease:
         export(token=lease.token)
 
+A block is a with statement that holds a session or locks.
+
 Durations are in seconds. A number such as (N11) names a rule in docs/reference/rules.md, and
 docs/reference/protocol.md describes the algorithm that this client implements.
 """

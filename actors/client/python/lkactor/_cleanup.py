@@ -1,7 +1,7 @@
 """Releasing leases and canceling acquires, on the background thread.
 
 The application never sends these calls itself, because KeyboardInterrupt could stop it halfway. It
-only marks a request, which is an acquire or its lease, as done.
+only marks a request as done.
 """
 
 import logging

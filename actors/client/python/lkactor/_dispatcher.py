@@ -8,11 +8,10 @@ batches instead of more, and no lane can delay another.
     keepalives   releases   requests   writes   polls
         1           1          1         1      3 + 1     connections, dialed when needed
 
-A poll repeats a queued Acquire. The service parks it: it delays the response until the request is
-decided or the poll times out. Attempts with polls therefore stay open, and never take the last idle
-connection. Once three are open, new polls are merged: they are sent together with a repetition of
-the polls in the smallest attempt. The service parks only one call per session (A2), so that attempt
-returns and frees its connection.
+The service parks polls (see _acquire), so attempts with polls stay open, and never take the last
+idle connection. Once three are open, new polls are merged: they are sent together with a repetition
+of the polls in the smallest attempt. The service parks only one call per session (A2), so that
+attempt returns and frees its connection.
 
 A frozen member or a dead connection gives no error, so it looks the same as a slow cluster. Waiting
 for a timeout could cost a lease, and giving up early would discard the responses of a slow member.

@@ -1,7 +1,4 @@
-"""Getting all the leases of a block ready for use, in as many attempts as that takes.
-
-A block is the application's with statement. A request tracks its acquire, and later one lease.
-"""
+"""Getting all the leases of a block ready for use, in as many attempts as that takes."""
 
 import math
 

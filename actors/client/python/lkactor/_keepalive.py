@@ -1,7 +1,6 @@
 """Sending the keepalives of a session.
 
-A job that waits in a queue repeats its Acquire as a long poll, which the service parks (holds open)
-until the grant. A poll extends the session too, so it can take the place of a keepalive.
+The poll of a waiting job extends the session too, so it can take the place of a keepalive.
 """
 
 import math

@@ -50,7 +50,7 @@ class KeepAliveRecord:
         self._extended(sent)
 
     def polled(self, sent: float) -> None:
-        """Record a long poll for a lock, which extends the session as a keepalive does."""
+        """Record a poll that has taken the place of a keepalive."""
         if sent > self._succeeded:
             self._extended(sent)
 

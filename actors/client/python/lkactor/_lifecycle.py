@@ -3,8 +3,8 @@
 One task of the background thread does all three. The application only waits for it, so a
 KeyboardInterrupt cannot leave a session open.
 
-The cleanups release leases and cancel acquires. The warnings come from the watchdog, and are about
-with blocks that keep running after they have lost a lease.
+The warnings come from the watchdog, and are about blocks that keep running after they have lost a
+lease.
 """
 
 import logging
@@ -202,8 +202,8 @@ class Lifecycle:
         last_seq = self._state.last_seq
         last_set = {request for request in unused if request.seq == last_seq and len(request.locks) > 1}
         calls = [request.clean_up_call() for request in unused if request not in last_set]
-        # A set, one acquire of several locks, may have thousands of leases. One cancel releases
-        # them all, but the service can cancel only a session's last acquire (N6).
+        # A set may have thousands of leases. One cancel releases them all, but the service can
+        # cancel only a session's last acquire (N6).
         if last_set:
             calls.append(Call("CancelAcquire", {"sessionId": self._state.id, "seq": last_seq}))
         return calls

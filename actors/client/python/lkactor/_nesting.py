@@ -3,8 +3,7 @@
 Each Client.lock has its own session. If a job waits for a lock that an enclosing block or a parent
 process holds, the service sees two unrelated sessions and no deadlock, so only the client can tell.
 
-A block is a with statement that holds locks, and a parent is an enclosing "lkactor run" or
-"lkactor acquire". A set is a request for several locks.
+A parent is an enclosing "lkactor run" or "lkactor acquire".
 """
 
 from . import _request, errors

@@ -1,7 +1,4 @@
-"""Recording that the work of a job with once has succeeded, so that later jobs skip it (N14).
-
-The option once names a value, such as a date, for which the work should succeed only once.
-"""
+"""Recording that the work of a job with once has succeeded, so that later jobs skip it (N14)."""
 
 from ._clock import MAX_WAIT, Flag, Waiter, now
 from ._dispatcher import Call

@@ -3,9 +3,6 @@
 Grants arrive on the application's threads, while keepalive responses arrive on the background
 thread, and any thread can end the session. One mutex orders those events, and only this module
 takes it. Its holder never waits, so no caller can delay a keepalive.
-
-A request tracks an acquire, and after the grant one of its leases. A set is an acquire of several
-locks. A block is a with statement of the application that uses leases.
 """
 
 import logging

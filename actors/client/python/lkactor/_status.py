@@ -39,7 +39,7 @@ def locked_error(lock: str, response: Message) -> errors.LockedError:
 
 
 def with_size(message: str, response: Message) -> str:
-    """Add to message the number of slots that an admin has set for a semaphore, if any (N16)."""
+    """Add to message the size that an admin has stored for the lock, if any (N16)."""
     size = response.get("size")
     if size is None:
         return message

@@ -1,7 +1,7 @@
 """The threads, greenlets and asyncio tasks that use locks.
 
 This module identifies a caller, so that the client can tell when one would wait for itself. It also
-cancels a task that has lost a lease. A block is a with statement that holds a session or locks.
+cancels a task that has lost a lease.
 """
 
 import math

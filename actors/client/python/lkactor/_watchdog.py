@@ -1,7 +1,7 @@
 """Warning about a block that keeps running after it has lost a lease.
 
-Python cannot stop a thread, so a block that never checks its leases goes on without its locks.
-A block is the application's with statement, represented here by the requests for its leases.
+Python cannot stop a thread, so a block that never checks its leases goes on without its locks. The
+watchdog represents a block by the requests for its leases.
 """
 
 import logging

@@ -1,7 +1,6 @@
 """The JSON encoding of unary calls and of Batch, and the credentials that go with them.
 
-Batch is the call that carries several requests and streams their responses. A poll is a repeated
-Acquire that the service parks: it delays the response while the request is queued.
+Batch is the call that carries several requests and streams their responses.
 """
 
 import json

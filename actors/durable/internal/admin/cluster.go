@@ -20,8 +20,8 @@ func (c *cluster) checkJoined() error {
 	return nil
 }
 
-// view returns what this member knows about the term and its leader, or an error if it knows no
-// leader. The view's context is canceled when either changes.
+// view returns the current [node.View], or an error if it has no leader. The view's context is
+// canceled when the term or the leader changes.
 func (c *cluster) view() (*node.View, error) {
 	if err := c.checkJoined(); err != nil {
 		return nil, err

@@ -19,8 +19,8 @@ import (
 )
 
 // This file has the actions that only the leader can carry out: it changes the members, transfers
-// leadership, and enables a newer cluster version (the version of the rules that all members
-// apply). A new member first copies the log as a learner, and gets its vote once it has caught up.
+// leadership, and enables a newer cluster version. A new member first copies the log as a learner,
+// and gets its vote once it has caught up.
 
 const (
 	// upgradeInterval is how often a leader checks whether all members support a newer version.
@@ -30,8 +30,7 @@ const (
 	maxSuccessorLag = 64
 )
 
-// A leadership acts on the cluster during one view in which this member leads. The view ends when
-// the term or the leader changes.
+// A leadership acts on the cluster during one view in which this member leads.
 type leadership struct {
 	*cluster
 	view     *node.View

@@ -46,8 +46,8 @@ func (r *Restored) PoolSizes() map[string]int {
 	return sizes
 }
 
-// ReadBackup restores a backup. setting is the token floor, above which all new tokens will be: a
-// number, or machine.AutoTokenFloor to take it from the clock.
+// ReadBackup restores a backup. setting is the token floor: a number, or machine.AutoTokenFloor to
+// take it from the clock.
 func ReadBackup(backup io.Reader, setting lease.Token) (*Restored, error) {
 	zip, err := gzip.NewReader(backup)
 	if err != nil {

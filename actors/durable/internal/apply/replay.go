@@ -55,7 +55,7 @@ func replayEntry(state *machine.Machine, e *raftpb.Entry) (err error) {
 	if p == nil {
 		return nil
 	}
-	// A proposal, which is a batch of commands, says how many commands precede it.
+	// A proposal says how many commands precede it.
 	if applied := state.Stats().Applied; p.Applied != applied {
 		return fmt.Errorf("%w: it follows command %d, but the state is at command %d",
 			store.ErrCorrupt, p.Applied, applied)

@@ -44,8 +44,8 @@ const (
 // responds: after an election all calls of a fleet are urgent, and they must not cost the most when
 // the members can least afford it.
 type batcher struct {
-	// forward sends calls to the current leader. It calls settled once, when the leader has
-	// answered all of them, or parked them as long polls.
+	// forward sends calls to the current leader. It calls settled once, when the leader has answered
+	// or parked all of them.
 	forward func(calls []*sequencer.Call, settled func())
 
 	mu       sync.Mutex

@@ -21,8 +21,8 @@ import (
 )
 
 // This file is the leader's end of forwarding. It passes a follower's batch to the sequencer, and
-// streams back an item whenever a call is answered or parked (held as a long poll). The sequencer
-// must not block, so the responses are buffered, within a limit for each user.
+// streams back an item whenever a call is answered or parked. The sequencer must not block, so the
+// responses are buffered, within a limit for each user.
 
 const (
 	// maxBodyBytes limits a batch, and one response. It is above maxBatchCalls valid requests.

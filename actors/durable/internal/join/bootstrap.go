@@ -18,9 +18,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 )
 
-// maxClockSkew is how far the clocks of the founders, a cluster's first members, may differ if the
-// token floor comes from the clock. All fencing tokens are above that floor. If it lay in the
-// future, a later restore would take a lower one from a correct clock (E4).
+// maxClockSkew is how far the founders' clocks may differ if the token floor comes from the clock.
+// If that floor lay in the future, a later restore would take a lower floor from a correct clock
+// (E4).
 const maxClockSkew = time.Minute
 
 // In a new cluster, each member polls the others until it knows all their IDs, and stores that

@@ -32,8 +32,7 @@ type Report struct {
 	Joined bool `json:"joined"`
 	// Stored is where its log ended when it started.
 	Stored store.Position `json:"stored"`
-	// Listed and TokenFloor are its settings: the addresses of all members by name, and the number
-	// above which fencing tokens begin.
+	// Listed and TokenFloor are its settings. Listed has the addresses of all members by name.
 	Listed     map[string]string `json:"listed"`
 	TokenFloor lease.Token       `json:"token_floor"`
 	// Version is the newest cluster version that it supports.

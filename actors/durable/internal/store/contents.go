@@ -30,8 +30,8 @@ type Contents struct {
 	Members *member.Table
 	// Ignored says what is wrong with each corrupt snapshot. The log makes up for them.
 	Ignored []error
-	// Rollback is why this member must not start again, if it has noticed that a directory was
-	// replaced by an old copy, and otherwise nil. See [Store.RecordRollback].
+	// Rollback is why this member must not start again, if it has noticed a rollback, and otherwise
+	// nil. See [Store.RecordRollback].
 	Rollback error
 
 	state *raftpb.HardState
@@ -48,8 +48,7 @@ func (c *Contents) End() Position {
 
 // HasCluster reports whether the member belongs to its cluster for good.
 func (c *Contents) HasCluster() bool {
-	// A list of several founders, the cluster's first members, is tentative until the first
-	// snapshot has been written from it.
+	// A list of several founders is tentative until the first snapshot has been written from it.
 	isFinal := c.Identity.Cluster != uuid.Nil && len(c.Identity.Founders) <= 1
 	return isFinal || c.state.GetTerm() > 0
 }

@@ -13,8 +13,7 @@ import (
 )
 
 // This file has a store's background work. It deletes old snapshots and log files, notices if the
-// directory is moved, and syncs the mark: the small file that says how far the log must reach, so
-// that a lost end of the log is detected.
+// directory is moved, and syncs the mark.
 
 // markSyncInterval is how long the mark may stay unsynced. A power cut hides corruption of the
 // entries that were written in that time.

@@ -17,7 +17,7 @@ import (
 
 // This file writes Raft's log with etcd's write-ahead log library. That library can take corruption
 // for an interrupted write and silently drop entries. So each synced write is followed by an update
-// of the mark, a small file that says how far the log must reach; see mark.go.
+// of the mark; see mark.go.
 
 // segmentBytes is the size of a log file. Two are allocated in advance, so etcd's default would
 // make an empty directory take 128 MB.

@@ -100,8 +100,7 @@ func scanLog(dir string) (*scan, error) {
 	s := &scan{state: new(raftpb.HardState)}
 	for i, segment := range segments {
 		err := s.readFile(segment.path)
-		// This may be the end of an interrupted write, or corruption. The mark, a separate file
-		// that says how far the log must reach, decides that later.
+		// This may be the end of an interrupted write, or corruption. The mark decides that later.
 		s.torn = i == len(segments)-1 && errors.Is(err, io.ErrUnexpectedEOF)
 		if _, isIO := errors.AsType[*fs.PathError](err); isIO {
 			return nil, err

@@ -253,9 +253,8 @@ func (s *Store) Save(state *raftpb.HardState, entries []*raftpb.Entry) error {
 	return s.memory.Append(entries)
 }
 
-// prepareOverwrite lowers the mark if the log has entries from an index onward. The mark is the
-// file that says how far the log must reach, so after a crash the overwritten entries would
-// otherwise look like lost ones.
+// prepareOverwrite lowers the mark if the log has entries from an index onward. After a crash, the
+// overwritten entries would otherwise look as if they had been lost.
 func (s *Store) prepareOverwrite(index uint64) error {
 	if index > s.log.mark.Last.Index {
 		return nil

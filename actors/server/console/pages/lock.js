@@ -1,6 +1,5 @@
 // The page of one lock: who holds it, who waits, and what has happened to it recently. If the
-// holder is waiting too, the page names the root blocker: the holder at the end of the chain, which
-// is not waiting itself.
+// holder is waiting too, the page names the root blocker (see ui/chain.js).
 
 import { call, ignore, isAdmin } from "../api.js";
 import { h } from "../dom.js";
@@ -18,7 +17,6 @@ import { endedBadly, timeline, timelineLegend } from "../ui/timeline.js";
 
 const problemsPerKind = 5;
 
-// A set is one request for several locks.
 const isSet = (waiter) => waiter.setSize > 0;
 const hasSlot = (holder) => holder.lease.slot !== undefined;
 // A circular holder of a semaphore is itself waiting, through others, for that semaphore's queue.

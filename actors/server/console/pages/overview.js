@@ -1,6 +1,6 @@
-// The start page: totals, charts, the root blockers and the latest problems. A root blocker is what
-// a chain of waiting sessions ends at: a holder, a minimum hold or a paused pool. A user without a
-// role on the empty prefix gets no totals from the server, and sees only the last two.
+// The start page: totals, charts, the root blockers (see ui/chain.js) and the latest problems. A
+// user without a role on the empty prefix gets no totals from the server, and sees only the last
+// two.
 
 import { call } from "../api.js";
 import { h } from "../dom.js";
@@ -102,7 +102,7 @@ function charts(app, { samples, samplePeriod }) {
   ];
 }
 
-// A blocker without a holder or a minimum hold is a pool whose size an admin has set to 0.
+// A blocker without a holder or a minimum hold is a paused pool.
 const isPause = ({ holder, minHold }) => !holder && !minHold;
 
 const blockerKey = ({ holder, lock }) => holder?.session.id ?? `hold ${lock}`;

@@ -1,6 +1,5 @@
-// Shows the size of a pool, which is a lock that jobs use as a semaphore. Each job names a limit on
-// the holders, but a size that an admin has stored replaces that limit (N16). The size is undefined
-// if there is none, and 0 for a pause, so it must never be tested for truth.
+// Shows the size of a pool (N16). The size is undefined if there is none, and 0 for a pause, so it
+// must never be tested for truth.
 
 import { h } from "../dom.js";
 import { enumText, number, printable, shellQuote, timeBefore } from "../format.js";

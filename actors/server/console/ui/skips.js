@@ -1,6 +1,6 @@
 // Shows the requests that were skipped: those replaced by a higher version of the option Latest
 // (N13), and those whose value of the option Once was already done (N14). They come from a lock's
-// timeline, in which an interval is a lease or a wait that has ended.
+// timeline; see timeline.js.
 
 import { h } from "../dom.js";
 import { timeBefore } from "../format.js";
