@@ -10,8 +10,8 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/slicemap"
 )
 
-// A ClientState is the state machine of one client. The zero value is a plain client, one without a
-// session, that holds nothing. A ClientState is not safe for concurrent use.
+// A ClientState is the state machine of one client. The zero value is a plain client that holds
+// nothing. A ClientState is not safe for concurrent use.
 type ClientState struct {
 	// Leases are stored by lock name. Revoked ones have their own map; see ListLeases.SkipRevoked.
 	leases  slicemap.Map[string, heldLease]
@@ -139,7 +139,7 @@ func (c *ClientState) notify(e *lease.Event) (Verdict, error) {
 	case lease.EventWithdrawn:
 		c.waiting = ""
 	case lease.EventGranted:
-		if c.waiting == e.Lock { // an acquire of several locks may take others while queued
+		if c.waiting == e.Lock { // a set may take other locks while queued
 			c.waiting = ""
 		}
 		c.addLease(&e.Entry, seq)

@@ -1,9 +1,8 @@
 // Package clientactor keeps the state of one client of the lock service: what it holds and awaits,
 // its deadline, and its last acquire. The package is plumbing, with no compatibility promise.
 //
-// A client is either a session of a running service or a plain client: a name in a plain log, the
-// list of operations that "lkactor replay" runs. Only a session has a deadline and remembers its
-// last acquire.
+// A client is either a session of a running service or a plain client: a name in a plain log. Only
+// a session has a deadline and remembers its last acquire.
 //
 // [ClientState] is a deterministic state machine. It decides whether an acquire is new, a retry or
 // stale before the lock sees it, and it learns about its leases from the locks' events. [Actor]

@@ -18,9 +18,8 @@ type Notify struct {
 	Event lease.Event
 }
 
-// CheckBusy is the command that decides whether a plain client, one without a session, may acquire
-// Lock. It may not while it waits for any lock or holds this one (C1). The verdict is Accepted or
-// Busy.
+// CheckBusy is the command that decides whether a plain client may acquire Lock. It may not while
+// it waits for any lock or holds this one (C1). The verdict is Accepted or Busy.
 type CheckBusy struct {
 	Lock string
 }

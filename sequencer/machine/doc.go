@@ -2,10 +2,9 @@
 // reads no clock, does no I/O and starts no goroutines, so the same log produces the same results
 // everywhere. The package is plumbing, with no compatibility promise.
 //
-// A [Machine] runs either a plain log, the timestamped operations without sessions that "lkactor
-// replay" reads ([NewPlain], [Machine.Do]), or the commands of a live engine, a running service
-// ([NewLive], [Machine.Apply]). It keeps the clock, the names and the deadlines. The rest of the
-// state belongs to its actors:
+// A [Machine] runs either a [plain] log ([NewPlain], [Machine.Do]) or the commands of a live
+// engine, a running service ([NewLive], [Machine.Apply]). It keeps the clock, the names and the
+// deadlines. The rest of the state belongs to its actors:
 //
 //	           ┌─▶ lock actors      one for each lock in use       package lockactor
 //	Machine ───┼─▶ client actors    one for each client in use     package clientactor
@@ -15,8 +14,8 @@
 // changes global. It keeps the summary from each actor's latest response, and asks for everything
 // else. A lock that is idle has no actor: it is plain data in the machine.
 //
-// A lock's actor knows nothing of other locks, so the machine grants a request for several of them;
-// see sets.go.
+// A lock's actor knows nothing of other locks, so the machine grants sets, which [lease.Claim]
+// defines. See sets.go.
 //
 // The machine answers no queries about a live engine. Package query does that through a [Reader].
 //

@@ -12,8 +12,7 @@ import (
 
 // These limit the idle actors that are kept for reuse. Lock actors and client actors are counted
 // separately. Reuse matters because spawning an actor costs several times as much as an acquire. A
-// plain machine, which replays a log, keeps more because it does not need to release memory after a
-// burst.
+// plain machine keeps more because it does not need to release memory after a burst.
 const (
 	maxIdleActors      = 1 << 10
 	maxIdlePlainActors = 1 << 17

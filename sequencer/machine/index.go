@@ -11,7 +11,7 @@ import (
 // This file indexes locks and sessions for listing, and chooses the idle locks to forget. The
 // machine keeps a record of each lock for its token counter. Without dropping the least recently
 // used ones, its memory would grow with every name ever used. Dropping a record cannot make a token
-// repeat: it raises the token floor, at which every new record starts, to the lock's last token.
+// repeat: it raises the token floor to the lock's last token.
 
 const (
 	// keptIdleLocks is how many of the droppable records, the most recently used, are kept. The

@@ -10,12 +10,10 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
-// This file is the entry point for the commands of a live engine, that is, a running service. Every
-// member applies the same commands, so nothing here may depend on a local setting, clock or map
-// order.
+// This file is the entry point for the commands of a live engine. Every member applies the same
+// commands, so nothing here may depend on a local setting, clock or map order.
 
-// liveState is the part of a Machine that replaying a plain log, which has no sessions, does not
-// need.
+// liveState is the part of a Machine that replaying a plain log does not need.
 type liveState struct {
 	version  uint32     // the cluster version in force
 	applied  uint64     // the number of commands applied
@@ -70,8 +68,8 @@ func (s *liveState) trackWait(e *lease.Event) {
 	}
 }
 
-// nextNumber returns a new arrival number. Queues are ordered by these numbers, so a request for
-// several locks keeps its seniority when it moves to another queue (N15).
+// nextNumber returns a new arrival number. Queues are ordered by these numbers, so a set keeps its
+// seniority when it moves to another queue (N15).
 func (m *Machine) nextNumber() uint64 {
 	m.live.lastNumber++
 	return m.live.lastNumber

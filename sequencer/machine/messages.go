@@ -123,8 +123,8 @@ func (m *Machine) acquireLock(l *lockRecord, cmd lockactor.Acquire) lockactor.Re
 
 func (m *Machine) grantTurn(l *lockRecord) { m.commandLock(l, &lockactor.GrantTurn{Now: m.now}) }
 
-// startLease makes the TTL and the minimum hold of a lease count from now. It is for a set, an
-// acquire of several locks, that has just been granted the last of them (N15).
+// startLease makes the TTL and the minimum hold of a lease count from now. It is for a set that has
+// just been granted its last lock (N15).
 func (m *Machine) startLease(c *clientRecord, claim lease.Claim) {
 	m.changeEntry(claim.Lock, &lockactor.Start{Now: m.now, Client: c.info, TTL: claim.TTL, MinHold: claim.MinHold})
 }

@@ -9,9 +9,6 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
-// This file runs the operations of a plain log, as "lkactor replay" does. Such a log brings its own
-// timestamps, and its clients are only names, without sessions.
-
 // NewPlain returns an empty machine for the operations of a plain log (E1). Its actors run inline,
 // on the caller's goroutine.
 func NewPlain() *Machine { return newMachine(lease.MinInstant, maxIdlePlainActors) }

@@ -7,9 +7,6 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// This file implements Resize. A pool is a semaphore, and its size is a number of slots that an
-// admin stores to override the limit that its jobs ask for. The size 0 pauses the pool.
-
 // maxSizes limits the locks that have a stored size, because their records are never dropped. It is
 // part of the rules, and so is not a setting.
 const maxSizes = 10_000

@@ -70,8 +70,8 @@ func (r Reader) Circular(locks []string) (circular deadlock.Circular, edges int)
 // and has values.
 func (r Reader) Value(lock, key string) string { return r.m.storedValue(lock, key) }
 
-// Locks iterates in order over the names of the locks that are in use or have a pool size set by an
-// admin, beginning at start.
+// Locks iterates in order over the names of the locks that are in use or have a [lease.Size],
+// beginning at start.
 func (r Reader) Locks(start string) iter.Seq[string] { return ascend(r.m.live.locks.listed, start) }
 
 // ContendedLocks is like [Reader.Locks] for the locks that have waiters.

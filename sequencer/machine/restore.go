@@ -162,8 +162,8 @@ func (r *restorer) restoreAcquire(s *pb.SessionState) (clientactor.LastAcquire, 
 	if !hasArrived || len(s.LastClaims) > request.MaxClaims {
 		return last, errors.New("the arrival or size of the last acquire is out of range")
 	}
-	// A waiting request for several locks has yet to reach some of them. Check its options now,
-	// because a lock that rejected them later would stop the engine.
+	// A waiting set has yet to reach some of its locks. Check its options now, because a lock that
+	// rejected them later would stop the engine.
 	named := make(map[string]bool)
 	for _, c := range s.LastClaims {
 		claim := lease.Claim{Lock: c.Lock, Options: optionsFromProto(c.Options)}

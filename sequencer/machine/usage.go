@@ -41,7 +41,7 @@ type SessionSummary struct {
 	LastClaims int    // the number of locks in that acquire
 	Leases     int
 	Awaited    int // the leases that its queued request lacks, or 0 if it has none
-	Remembered int // what an acquire of several locks adds beyond those two; see quotaLeases
+	Remembered int // what a set adds beyond those two; see quotaLeases
 }
 
 // Session returns the summary of a session in a live machine, and reports whether the session is
@@ -141,9 +141,9 @@ func (s *liveState) charge(user string, delta Usage) {
 	}
 }
 
-// quotaLeases returns what a session adds to Usage.Leases. A waiting set, an acquire of several
-// locks, counts as all of them, because no quota is checked when it is granted. It goes on counting
-// for as long as the session remembers it, so that refused sets cannot fill the memory (N15).
+// quotaLeases returns what a session adds to Usage.Leases. A waiting set counts as all of its
+// locks, because no quota is checked when it is granted. It goes on counting for as long as the
+// session remembers it, so that refused sets cannot fill the memory (N15).
 func quotaLeases(s *clientactor.Summary) int {
 	n := s.Leases + s.Awaited()
 	if s.Session != nil && len(s.Session.Last.Claims) > 1 {

@@ -20,8 +20,8 @@ import (
 )
 
 // NewRestore returns the command "lkactor restore". A backup does not know the fencing tokens that
-// were issued after it, so a restore sets a token floor, a number above which all new tokens start.
-// The floor "auto" is the current Unix time in microseconds.
+// were issued after it, so a restore sets a token floor. The floor "auto" is the current Unix time
+// in microseconds.
 func NewRestore() *cobra.Command {
 	var member cli.MemberFlags
 	shared := pflag.NewFlagSet("member", pflag.ContinueOnError)

@@ -113,8 +113,7 @@ func FormatHolding(s *pb.SessionInfo, lock string) string {
 	return fmt.Sprintf("%s, which holds %s (%s)", SessionLabel(s), escape.Terminal(lock), SessionDetails(s))
 }
 
-// FormatMinHold describes a minimum hold, which keeps a lock unavailable after its lease has ended,
-// in the style of FormatHolder.
+// FormatMinHold describes a minimum hold in the style of FormatHolder.
 func FormatMinHold(h *pb.MinHold) string {
 	return fmt.Sprintf("under a minimum hold by %s, token %d, ends in %v",
 		HolderLabel(h.Session), h.Token, Rounded(h.Remaining))
@@ -138,8 +137,8 @@ func WaitNotice(lock string, resp *pb.AcquireResponse) string {
 	return line + SizeClause(resp.Size)
 }
 
-// SizeClause returns a clause to append to a line about a pool (a semaphore) whose number of slots
-// an admin has set, as in "; an admin has paused the pool". It is empty if size is nil.
+// SizeClause returns a clause to append to a line about a pool with a stored size, as in "; an
+// admin has paused the pool". It is empty if size is nil.
 func SizeClause(size *uint32) string {
 	if size == nil {
 		return ""

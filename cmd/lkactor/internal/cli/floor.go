@@ -9,9 +9,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 )
 
-// A TokenFloor is the value of --token-floor. The service issues only fencing tokens above it, so
-// that a service which has lost its state does not repeat old ones. It is a number, or "auto" for
-// the Unix time in microseconds.
+// A TokenFloor is the value of --token-floor. It is a number, or "auto" for the Unix time in
+// microseconds.
 type TokenFloor lease.Token
 
 // Type implements [pflag.Value].

@@ -60,9 +60,9 @@ func newInput(name string, r io.ReadCloser) (*Input, error) {
 	return in, nil
 }
 
-// IsHistory reports whether the input is a history file, in which a server has recorded its events,
-// rather than a log of operations. It reads further only if the first byte could begin a history
-// header, so that it does not block an interactive replay.
+// IsHistory reports whether the input is a history file rather than a plain log. It reads further
+// only if the first byte could begin a history header, so that it does not block an interactive
+// replay.
 func (in *Input) IsHistory() bool {
 	if first, _ := in.reader.Peek(1); string(first) != "{" {
 		return false

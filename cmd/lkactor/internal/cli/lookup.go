@@ -12,9 +12,9 @@ import (
 
 // This file has the queries that take several requests, or that accept a name in place of an ID.
 
-// ListLocks returns the locks that start with prefix and are in use or have a pool size stored by
-// an admin. The service lists only the first few holders and waiters of each, so ListLocks fetches
-// a lock with more of them again by itself.
+// ListLocks returns the locks that start with prefix and are in use or have a stored size. The
+// service lists only the first few holders and waiters of each, so ListLocks fetches a lock with
+// more of them again by itself.
 func ListLocks(ctx context.Context, c *client.Client, prefix string, onlyContended bool) ([]*pb.Lock, error) {
 	list := c.Locks
 	if onlyContended {

@@ -9,10 +9,6 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// This file has the helpers for showing pools. A pool is a lock that jobs use as a semaphore, each
-// asking for a limit on the number of holders. An admin can store a size that replaces this limit,
-// and the size 0 pauses the pool.
-
 // PoolTable lists locks that have a stored size.
 var PoolTable = Table[*pb.Lock]{
 	Header: []string{"LOCK", "SIZE", "LIMIT", "HOLDING", "WAITING", "SET BY", "CHANGED"},

@@ -11,8 +11,7 @@ import (
 )
 
 // This file determines the period that explain reads, and reports where the log does not cover it.
-// The log is a server's recorded history, which has wall-clock times, or a plain log of operations,
-// which has integer timestamps.
+// A history has wall-clock times, and a plain log has integer timestamps.
 
 const (
 	// maxIdleTime is the longest time for which a running server records nothing, because even an

@@ -13,9 +13,7 @@ import (
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
 )
 
-// This file writes the text and JSON output of "lkactor explain". A gap is a period that is missing
-// from the recorded history. A move is a job that asked for several locks leaving the queue of one
-// for that of another.
+// This file writes the text and JSON output of "lkactor explain".
 
 // maxLosses is the number of lost leases that are explained after the events.
 const maxLosses = 20

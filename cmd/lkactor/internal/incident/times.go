@@ -20,8 +20,8 @@ var (
 
 // parseTime parses the value of --at, --from or --to. An empty text is an unset time. A time of day
 // means its first occurrence from start on if start is set, and otherwise its latest up to now.
-// Times without a zone are in that of now. An integer is a timestamp in a plain log of operations,
-// which has no wall-clock times.
+// Times without a zone are in that of now. An integer is a timestamp in a plain log, which has no
+// wall-clock times.
 func parseTime(text string, now time.Time, start trace.Time) (trace.Time, error) {
 	if text == "" {
 		return trace.Time{}, nil

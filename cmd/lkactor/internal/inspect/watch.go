@@ -74,8 +74,8 @@ events are printed only with --moves or --json.`,
 	return cmd
 }
 
-// A moveDetector recognizes moves in a stream of events. A job that waits for several locks is in
-// one queue at a time, and a move to the next appears as a withdrawal and a new request (N15).
+// A moveDetector recognizes moves in a stream of events. A waiting set is in one queue at a time,
+// and a move to the next appears as a withdrawal and a new request (N15).
 type moveDetector struct {
 	left *pb.Event // the withdrawal of the latest move
 }

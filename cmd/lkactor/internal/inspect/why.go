@@ -13,7 +13,7 @@ import (
 
 // NewWhy returns the command "lkactor why", which finds root blockers: the sessions that others
 // wait for and that are not waiting themselves. With an argument, it prints the waits that lead to
-// one as a waitTree. Without, it prints an overview.
+// a root blocker as a waitTree. Otherwise it prints an overview.
 func NewWhy() *cobra.Command {
 	var onlySession, onlyLock, all bool
 	cmd := &cobra.Command{

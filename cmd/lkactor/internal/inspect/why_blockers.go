@@ -13,11 +13,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// This file describes what "lkactor why" blames for a wait, and the command that ends it. A root
-// blocker is one that is not itself waiting. Besides a holder, it can be a minimum hold, which
-// keeps a lock unavailable after its lease has ended, or the pause of a pool. A pool is a
-// semaphore. An admin can store a size that replaces the limit which its jobs ask for, and the size
-// 0 pauses it.
+// This file describes what "lkactor why" blames for a wait, and the command that ends it. Besides a
+// holder, a root blocker can be a minimum hold or the pause of a pool.
 
 // A blocker is a holder, a minimum hold or a pause that keeps a lock from its waiters.
 type blocker struct {

@@ -11,8 +11,8 @@ import (
 )
 
 // This file follows the wait-for graph for "lkactor why", from a session or lock to its root
-// blocker: a holder that is not itself waiting. It adds a line to the waitTree for each holder and
-// waiter on the way. Once the tree is full, it goes on only as far as needed to find that blocker.
+// blocker. It adds a line to the waitTree for each holder and waiter on the way. Once the tree is
+// full, it goes on only as far as needed to find that blocker.
 
 // addSessions adds the wait chain of each matching session, or its locks if it is not waiting.
 func (t *waitTree) addSessions(ctx context.Context, idOrName string) error {

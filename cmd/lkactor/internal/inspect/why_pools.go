@@ -13,9 +13,7 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// This file adds resized and paused pools to "lkactor why". A pool is a lock that jobs use as a
-// semaphore. An admin can store its size, the number of slots, and the size 0 pauses it. A pause
-// can be the root blocker, the cause at the end of a chain of waits.
+// This file adds resized and paused pools to "lkactor why". A pause can be the root blocker.
 
 // maxPausedPools limits the paused pools in the overview. "lkactor pool list" has them all.
 const maxPausedPools = 10

@@ -12,8 +12,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// This file adds to "lkactor why NAME" the locks that a waiting job has asked for. A job may ask
-// for several at once, but it is queued at only one of them at a time.
+// This file adds to "lkactor why NAME" the locks that a waiting job has asked for. A set is queued
+// at only one of its locks at a time.
 
 // maxRequestedLines limits the locks that are listed for a request without --all.
 const maxRequestedLines = 10

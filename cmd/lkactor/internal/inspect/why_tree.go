@@ -24,9 +24,9 @@ const (
 )
 
 // A waitTree is the output of "lkactor why NAME": the part of the wait-for graph around a session
-// or lock, as indented text. Its main result is a root blocker, which others wait for and which is
-// not itself waiting. Once the text is full, the tree sends only the requests that it needs to find
-// one. The other why_*.go files each add a part of the text, in the order of build.
+// or lock, as indented text. Its main result is a root blocker. Once the text is full, the tree
+// sends only the requests that it needs to find one. The other why_*.go files each add a part of
+// the text, in the order of build.
 type waitTree struct {
 	client   *client.Client
 	text     bytes.Buffer

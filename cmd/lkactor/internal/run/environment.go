@@ -15,7 +15,7 @@ import (
 
 // This file builds the environment variables that tell a job about its leases: directly for
 // "lkactor run", and as shell commands for "lkactor acquire". They include the leases of the job's
-// parents, which are the enclosing runs and the earlier acquires of the calling shell.
+// parents.
 
 // sessionVariable names the session that renew and release act on.
 const sessionVariable = "LKACTOR_SESSION"

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// minTTL is the shortest TTL that the commands accept. The guard, the process that stops a job
-	// before its lease expires, has only a third of the TTL to do so.
+	// minTTL is the shortest TTL that the commands accept. The guard has only a third of the TTL to
+	// stop a job.
 	minTTL = time.Second
 	// maxDuration is the service's limit for a TTL (N1) and a minimum hold (N10).
 	maxDuration = 24 * time.Hour

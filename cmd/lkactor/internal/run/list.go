@@ -13,7 +13,7 @@ import (
 )
 
 // This file writes LKACTOR_LEASES, the JSON list of a job's leases. The list includes those of the
-// job's parents, which are the enclosing runs and the earlier acquires of the calling shell.
+// job's parents.
 
 // maxListBytes is the size above which a job's leases go into a file. Linux starts no program with
 // a variable of 128 KiB, and a shell may join several lists.

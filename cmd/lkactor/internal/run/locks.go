@@ -16,7 +16,7 @@ import (
 )
 
 // This file acquires and holds the locks of "lkactor run" and "acquire". For run, it also computes
-// the deadline for the guard, the process that kills the job before its leases expire.
+// the guard's deadline.
 
 // withLocks runs work as a job with the flags' locks and the given TTL. ctx limits only the wait.
 // If the work has not started, the error has an exit code.

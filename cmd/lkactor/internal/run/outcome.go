@@ -13,8 +13,8 @@ import (
 
 // This file decides how "lkactor run" ends once its command has: whether --once records a success,
 // and whether a lost lease overrides the command's exit code. It combines what the client knows
-// with the result of the guard, the process that stops the command before its lease expires.
-// heldLocks.gaveUp means that run gave the leases up because their deadline was near.
+// with the result of the guard. heldLocks.gaveUp means that run gave the leases up because their
+// deadline was near.
 
 // errCommandFailed keeps the client from recording --once. The guard's result has the details.
 var errCommandFailed = errors.New("the command failed")

@@ -20,8 +20,7 @@ import (
 )
 
 // This file implements "lkactor run". This process acquires the locks and keeps them alive. The
-// command runs under a second process, the guard, which kills it before the leases expire even if
-// this process dies or is stopped.
+// command runs under a second process; see package [guard].
 
 const (
 	// maxSessionNameBytes is the service's limit for a name.

@@ -10,8 +10,7 @@ import (
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 )
 
-// journalFlags holds the flags of serve that configure the journal: the Raft log that stores the
-// state in the data directory and replicates it to the other members.
+// journalFlags holds the flags of serve that configure the journal.
 type journalFlags struct {
 	cli.MemberFlags
 	tokenFloor cli.TokenFloor

@@ -1,6 +1,5 @@
 // Package check compares the recorded results of a plain log with those that the rules in
-// docs/reference/rules.md require. A plain log is a JSON list of timestamped lock operations,
-// without sessions.
+// docs/reference/rules.md require.
 package check
 
 import (

@@ -22,9 +22,6 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
-// This file implements "lkactor replay". Its input is a plain log: a JSON list of timestamped lock
-// operations, without sessions.
-
 const replayHelp = `Run the operation log in FILE, or on standard input, against a fresh lock
 service, and print the result of every operation in order. On a terminal, each
 operation is shown next to its result, and an invalid one with the reason.

@@ -31,7 +31,7 @@ var (
 // A Chart collects events and draws them. The zero value is an empty chart.
 type Chart struct {
 	Title string
-	Moves bool // whether to mark where a request for several locks moves to another queue
+	Moves bool // whether to mark where a set moves to another queue
 
 	summary trace.Summary
 	lanes   map[string]*lane

@@ -7,9 +7,8 @@ import (
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
 )
 
-// This file draws the sizes of pools. A pool is a semaphore, and its size is a number of slots that
-// an admin has stored, where 0 is a pause. Each size is a bar that lasts until the next resize, or
-// until a gap in the history, after which the size is unknown.
+// This file draws the sizes of pools. Each size is a bar that lasts until the next resize, or until
+// a gap in the history, after which the size is unknown.
 
 // TrackSizes records which size is in force for each pool. The caller must pass it all events up to
 // the end of the time range, even those that it does not pass to [Chart.Add], because a size

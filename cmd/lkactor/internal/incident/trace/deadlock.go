@@ -9,7 +9,7 @@ import (
 
 // deadlock fills in e for the choice of a victim: e.Text names the victim, and e.Cycle has one
 // sentence for each wait on its cycle. The event comes from a server's history if t.zone is set,
-// and otherwise from a plain log of operations.
+// and otherwise from a plain log.
 func (t *tracer) deadlock(e *Event, d *lease.Deadlock) {
 	e.Kind = Deadlock
 	e.Lock = d.Lock

@@ -12,9 +12,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// NewDirectory returns the log that consists of the history files in dir, in which a server has
-// recorded its events. dir may also be the server's data directory. [Log.Run] may be called only
-// once on the result.
+// NewDirectory returns the log that consists of the history files in dir. dir may also be the
+// server's data directory. [Log.Run] may be called only once on the result.
 func NewDirectory(dir string) (*Log, error) {
 	if info, err := os.Stat(filepath.Join(dir, "history")); err == nil && info.IsDir() {
 		dir = filepath.Join(dir, "history")

@@ -10,9 +10,8 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
-// A Plain runs a plain log, a list of timestamped lock operations without sessions, on a fresh
-// state machine, and describes what each operation does. One kind of operation, a repeat, runs
-// another one many times. A Plain is not safe for concurrent use.
+// A Plain runs a plain log on a fresh state machine, and describes what each operation does. One
+// kind of operation, a repeat, runs another one many times. A Plain is not safe for concurrent use.
 type Plain struct {
 	tracer
 	machine *machine.Machine

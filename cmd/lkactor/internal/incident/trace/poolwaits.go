@@ -9,9 +9,8 @@ import (
 // maxRankedSizes is the number of sizes that a ranking lists for each lock.
 const maxRankedSizes = 3
 
-// poolWaits shows how much waiting happened under each size of a pool, that is, each number of
-// slots that an admin has stored for a semaphore (N16). It counts the waiters instead of visiting
-// them, so a resize takes the same time however long the queue is.
+// poolWaits shows how much waiting happened under each size of a pool (N16). It counts the waiters
+// instead of visiting them, so a resize takes the same time however long the queue is.
 type poolWaits struct {
 	waiters int
 	counted Time       // the waiting up to this time has been added

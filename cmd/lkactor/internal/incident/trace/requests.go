@@ -13,8 +13,8 @@ import (
 )
 
 // This file describes the life of a request: how it is queued, granted or skipped, and how it or
-// its lease ends. A set is a request for several locks. A request is skipped if a higher version
-// replaces it (--latest), or if a job has already succeeded for its value (--once).
+// its lease ends. A request is skipped if a higher version replaces it (--latest), or if a job has
+// already succeeded for its value (--once).
 
 // maxNamedHolders is the number of holders that a sentence about a queued request names.
 const maxNamedHolders = 3

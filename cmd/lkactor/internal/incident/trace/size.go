@@ -7,11 +7,7 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// This file describes the resizing of pools. A pool is a lock that jobs use as a semaphore, each
-// asking for a limit on the number of holders. An admin can store a size that replaces this limit,
-// and the size 0 pauses the pool (N16).
-
-// A Pool is the size that an admin has stored for a lock.
+// A Pool is the size that an admin has stored for a lock (N16).
 type Pool struct {
 	Size      *uint32 `json:"size,omitzero"` // nil if none is stored, and 0 for a pause
 	ResizedBy string  `json:"resized_by,omitzero"`

@@ -13,13 +13,12 @@ import (
 )
 
 // A State holds the holders, queues and pool sizes that result from a sequence of events, so that
-// "lkactor explain" can show them as they were at one time. A size is a number of slots that an
-// admin has stored for a semaphore. The zero value is empty.
+// "lkactor explain" can show them as they were at one time. The zero value is empty.
 type State struct {
 	entries map[holder]*Entry
-	queues map[string][]*Entry // by lock: the requests, in queue order
-	sizes  map[string]*Entry   // by lock
-	added  int
+	queues  map[string][]*Entry // by lock: the requests, in queue order
+	sizes   map[string]*Entry   // by lock
+	added   int
 }
 
 // A LockState is the state of one lock at one time.
@@ -85,8 +84,8 @@ func (s *State) Add(e *Event) {
 }
 
 // enqueue puts a request at its position. That need not be the end: a higher version takes the
-// place of the request that it replaces (N13), and a request for several locks that comes from
-// another queue is placed by its original arrival (N15).
+// place of the request that it replaces (N13), and a set that comes from another queue is placed by
+// its original arrival (N15).
 func (s *State) enqueue(c *Entry) {
 	queue := s.queues[c.Lock]
 	i := len(queue)

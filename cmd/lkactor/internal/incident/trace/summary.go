@@ -13,8 +13,7 @@ import (
 type Summary struct {
 	// Partial is set if the events are only the problems and what explains them.
 	Partial bool
-	// HiddenMoves is the number of moves that the caller has left out. In a move, a job that waits
-	// for several locks goes from the queue of one to that of another.
+	// HiddenMoves is the number of moves of sets between queues that the caller has left out.
 	HiddenMoves int
 
 	Events int

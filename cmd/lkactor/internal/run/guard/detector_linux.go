@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The wrapper is the process of "lkactor run". It shares the caller's process group with the job,
-// and must forward to the job only the signals that the job has not received itself.
+// The wrapper shares the caller's process group with the job, and must forward to the job only the
+// signals that the job has not received itself.
 
 const (
 	// broadcastDelay is how long to wait for a signal to reach the detector too. Some senders, such

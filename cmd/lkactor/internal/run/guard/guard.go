@@ -15,9 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// This file is the guard process, the parent of the job. The wrapper ("lkactor run") holds the
-// lease and sends the guard each new deadline. The guard kills the job before the latest one, even
-// if the wrapper has died or is stopped.
+// This file is the guard process, the parent of the job.
 
 const (
 	// The job gets SIGTERM when its lease has TTL/termFraction left, and SIGKILL when it has

@@ -16,9 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// This file is the Linux part of the guard, the process that kills a job before its lease expires.
-// The guard adopts the job's orphans and finds its processes in /proc, so the job needs no process
-// group of its own. The wrapper is the guard's parent, "lkactor run".
+// This file is the Linux part of the guard. The guard adopts the job's orphans and finds its
+// processes in /proc, so the job needs no process group of its own.
 
 const (
 	sharesGroup = true // the job runs in the caller's process group

@@ -17,9 +17,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// This file is the portable part of the guard, the process that kills a job before its lease
-// expires. Without Linux's subreapers, the guard can find the job's processes only by giving them a
-// process group of their own. The caller's group is the one in which "lkactor run" was started.
+// This file is the portable part of the guard. Without Linux's subreapers, the guard can find the
+// job's processes only by giving them a process group of their own. The caller's group is the one
+// in which "lkactor run" was started.
 
 const (
 	sharesGroup = false // the guard and the job each have their own process group

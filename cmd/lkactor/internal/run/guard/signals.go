@@ -14,9 +14,9 @@ import (
 // maxPendingSignals limits the signals that are waiting to be forwarded. Further ones are dropped.
 const maxPendingSignals = 64
 
-// Signals queues the signals that the wrapper, the process of "lkactor run", receives, so that it
-// can forward them to the job. Before the job starts, a terminating signal instead cancels the
-// context from [CatchSignals], so that the wrapper stops waiting for its locks.
+// Signals queues the signals that the wrapper receives, so that it can forward them to the job.
+// Before the job starts, a terminating signal instead cancels the context from [CatchSignals], so
+// that the wrapper stops waiting for its locks.
 type Signals struct {
 	caught        chan os.Signal
 	stopCanceling func() // idempotent; after it returns, the fatal field no longer changes

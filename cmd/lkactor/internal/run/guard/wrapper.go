@@ -15,9 +15,8 @@ import (
 	"time"
 )
 
-// This file is the side of the wrapper, the process of "lkactor run" that holds the lease. It
-// starts the guard, a second process that runs the job and kills it before the lease expires. It
-// then keeps sending the guard the lease's deadline and the signals for the job.
+// This file is the wrapper's side. It starts the guard, and then keeps sending it the lease's
+// deadline and the signals for the job.
 
 // maxUpdateInterval bounds the delay before the guard learns of a revocation, even if the TTL is
 // long.
