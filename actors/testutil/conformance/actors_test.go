@@ -94,9 +94,17 @@ func checkOnActors(t *testing.T, log []*pb.Command) error {
 	return nil
 }
 
-// adapt returns a copy of cmd that uses the engine's session IDs and is never parked.
+// adapt returns a copy of cmd that uses the engine's session IDs and is never parked. A set keeps
+// once on only one lock, because a leader refuses more, although a log may have them.
 func adapt(cmd *pb.Command, ids map[string]string) *pb.Command {
 	cmd = proto.CloneOf(cmd)
+	hasOnce := false
+	for _, claim := range cmd.GetRequest().GetAcquire().GetLocks() {
+		if hasOnce {
+			claim.Once = ""
+		}
+		hasOnce = hasOnce || claim.Once != ""
+	}
 	if message := request.Message(cmd.GetRequest()); message != nil {
 		op := message.ProtoReflect()
 		opType := op.Descriptor()
