@@ -121,14 +121,15 @@ type LastAcquire struct {
 
 	// Tokens has the token of each claim that has been granted, even if its lease has ended since.
 	// Invariants: claims are granted in order, so Tokens[i] belongs to Claims[i]. The status becomes
-	// Granted when the last claim gets its token. A set that has Tokens waits only for the next claim.
+	// Granted when the last claim gets its token. Between commands, a queued set that has Tokens waits
+	// for the next claim.
 	Tokens []lease.Token
 
 	// These matter only to a set (N15).
-	Number uint64        // its arrival number, which it keeps when it moves
+	Number uint64        // its arrival number, which normally decides its place in each queue
 	Since  lease.Instant // when it arrived
 	Keeps  bool          // it is never in the phase Moving; this is decided on arrival
-	Moves  int           // how often it has left one queue for another; it never decreases
+	Moves  int           // how often it has moved, even to the end of the same queue
 }
 
 // Missing returns the claims that have not been granted.
@@ -145,6 +146,7 @@ const (
 	// Moving means that the set holds nothing. It is granted all its locks, or moves to a busy one.
 	Moving Phase = iota
 	// AboutToKeep means that the set holds nothing yet, but takes its locks in order from now on.
+	// NoWait or Once can still end it first.
 	AboutToKeep
 	// Keeping means that the set holds its first locks while it waits for the next.
 	Keeping

@@ -154,8 +154,8 @@ func (g *Group) Abandon(ctx context.Context) error {
 }
 
 // abandonAll releases leases without leaving minimum holds, and joins the errors. The leases must
-// be in name order. If they include a lease of a set, they must include all its unreleased leases,
-// because one cancel ends the whole set.
+// be in name order. If leases includes part of a set, it must include every unreleased lease of
+// that set, because one cancel ends the whole set.
 func (s *Session) abandonAll(ctx context.Context, leases []*Lease) error {
 	var cancelErr error
 	if req := s.cancelLastSet(leases); req != nil {

@@ -92,9 +92,9 @@ func (m *Machine) breakCycles(c *clientRecord) (aborted []string) {
 // in abort order.
 //
 // One search is linear in what is reachable from t, and usually finds all victims. An abort
-// requires another search if it lets a waiter join a lock's holders, or raises a waiter's need: the
-// number of holders that keep it waiting for a semaphore. Either can break other cycles too. In the
-// worst case, the work is therefore linear per victim.
+// requires another search if it lets a waiter join a lock's holders, or raises a waiter's need (see
+// package deadlock). Either can break other cycles too. In the worst case, the work is therefore
+// linear per victim.
 func (m *Machine) abortVictims(t trigger) (aborted []string) {
 	explanations := maxExplained
 	if m.live != nil {
@@ -165,7 +165,7 @@ func (m *Machine) emitDeadlock(t trigger, victim *clientRecord, withCycle bool) 
 	})
 }
 
-// abort withdraws a victim's request. A client of a replayed log then loses its leases and its
+// abort withdraws a victim's request. A client of a plain log then loses its leases and its
 // registration (D5). A session may still be using its locks, so its leases are only revoked (N8).
 // abort reports whether a waiter joined a lock's existing holders as a result. If so, the caller
 // must search for the remaining victims again.

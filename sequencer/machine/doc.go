@@ -14,8 +14,8 @@
 // changes global. It keeps the summary from each actor's latest response, and asks for everything
 // else. A lock that is idle has no actor: it is plain data in the machine.
 //
-// A lock's actor knows nothing of other locks, so the machine grants sets, which [lease.Claim]
-// defines. See sets.go.
+// A lock's actor knows nothing of other locks, so the machine grants sets; see [lease.Claim] and
+// sets.go.
 //
 // The machine answers no queries about a live engine. Package query does that through a [Reader].
 //

@@ -259,7 +259,7 @@ func (m *Machine) revoke(req *pb.RevokeRequest) *pb.Response {
 		c := m.clients.at(held.Client.Index)
 		m.revokeLease(c, l.name, lease.CauseRevoked)
 		// If its acquire still awaits other locks, the job has not started to use the lease, which
-		// can therefore end at once (N15).
+		// can therefore end immediately (N15).
 		m.releaseAbandoned()
 		if revoked := m.leaseOf(c, l.name); revoked != nil {
 			resp.Lease = m.viewAt(m.now).Lease(revoked)

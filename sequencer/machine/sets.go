@@ -27,18 +27,18 @@ import (
 //	             └────── move ◀──────┘
 //
 // A set keeps its arrival number when it moves, so it goes ahead of the requests that came later.
-// Even so, its locks might never be free at the same instant. After 16 moves it therefore starts to
-// keep its locks: it takes them in order, and holds them while it waits for the next. See
-// [clientactor.Phase].
+// Even so, its locks might never be free at the same instant. After a fixed number of moves, it
+// therefore starts to keep its locks: it takes them in order, and holds them while it waits for the
+// next. See [clientactor.Phase].
 //
 // A turn is not taken when the lock reports it, but put on an agenda, which giveTurns works through
 // before the command ends, oldest set first. The end of a session can free several locks at once,
 // and their names would otherwise decide which of two sets gets a lock that both need. A turn can
 // grant or move a set, which advances a queue and may add further turns.
 //
-// Waiting in all queues at once would need no moves. But a job that waits for one slow lock would
-// then block its other locks, and the jobs behind it would block theirs. Always taking the locks in
-// order has the same flaw, which is why it is only the last resort.
+// Waiting in all queues concurrently would need no moves. But a job that waits for one slow lock
+// would then block its other locks, and the jobs behind it would block theirs. Always taking the
+// locks in order has the same flaw, which is why it is only the last resort.
 
 // setAgenda is what remains to be done for sets in the current command. It is empty between
 // commands. The machine cannot act on an event immediately, because it is still passing on the
@@ -47,13 +47,13 @@ import (
 // Any change to a lock can add to the agenda. Apply ends each request with giveTurns, so the code
 // for a request needs its own call only if a later step must see the outcome:
 //
-//   - Call releaseAbandoned before anything looks at the holders of a lock, such as a deadlock
-//     search or a response. It takes no turn, so it is also safe during one.
+//   - Call releaseAbandoned before a deadlock search, and before reporting whether a lease is still
+//     held. It takes no turn, so it is also safe during one.
 //   - Call giveTurns, which includes releaseAbandoned, before a younger request could take a lock,
-//     and before a response reports the state. Never call it during a turn, or a younger set could
-//     overtake the current one.
+//     and before building a response that a turn could change, such as an acquire's status. Never
+//     call it during a turn, or a younger set could overtake the current one.
 //
-// Expiries and Recover are not requests, so they must end with giveTurns themselves.
+// Expiries and Recover are not requests, so they must call giveTurns themselves.
 type setAgenda struct {
 	turns     *btree.BTreeG[turn] // oldest first; a turn may have passed by the time it is taken
 	abandoned []abandonedSet

@@ -160,3 +160,15 @@ func BenchmarkHerd(b *testing.B) {
 		})
 	}
 }
+
+// The set reaches the front of the queue only when the reader ahead of it is granted the lock.
+func TestN15_ExpiryGivesATurnToASetBehindAReader(t *testing.T) {
+	f := machinetest.NewFleet(t)
+	f.Request(&pb.AcquireRequest{SessionId: "writer", Lock: "A", Ttl: durationpb.New(time.Second)})
+	f.Request(&pb.AcquireRequest{SessionId: "reader", Lock: "A", Mode: pb.Mode_MODE_SHARED})
+	f.Request(&pb.AcquireRequest{SessionId: "set", Locks: []*pb.Claim{{Lock: "A", Mode: pb.Mode_MODE_SHARED}, {Lock: "B"}}})
+	f.Sleep(time.Second)
+	if s := summaryOf(f, "set"); s.Leases != 2 {
+		t.Errorf("the set is %+v after the expiry", s)
+	}
+}

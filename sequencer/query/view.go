@@ -51,8 +51,8 @@ func (v *view) isQueuePaused(l machine.LockInfo) bool {
 // mayHaveCircular reports whether a lock can have circular holders. The description must include
 // the lock's first waiter.
 //
-// Package deadlock defines circular holders. They can exist only as long as another holder can free
-// a slot (N11). A lock therefore has none if its first waiter needs all holders to leave, as with a
+// A holder can be circular (see package deadlock) only while another holder can free a slot (N11).
+// A lock therefore has no such holder if its first waiter needs all holders to leave, as with a
 // limit of 1.
 func mayHaveCircular(l machine.LockInfo, d *lockactor.Description) bool {
 	if len(d.Waiters) == 0 || d.Waiters[0].Limit == 0 {

@@ -70,8 +70,8 @@ type network struct {
 // and add little load during an outage.
 type route struct {
 	endpoint endpoint
-	// These are full during such an attempt. Keepalives have their own, so that a slow request cannot
-	// hold them back.
+	// probing is full while an attempt probes the route. Keepalives use keepAliveProbing, so that a
+	// slow request cannot hold them back.
 	probing, keepAliveProbing chan struct{}
 
 	conn     *conn     // nil until the route is used, and after its conn has been discarded

@@ -24,11 +24,11 @@
 //     not below maxStarting. The jobs for a crowded lock are then held, and no longer fill the
 //     quota ahead of the other jobs.
 //   - Ready jobs start oldest first, except that urgent and nested ones go ahead. At most
-//     maxStarting start at once, and fewer after a refusal; see quotaGate.
+//     maxStarting start concurrently, and fewer after a refusal; see quotaGate.
 //
-// Only the requests of older jobs crowd a lock. So a job cannot starve, even if one of its locks
-// is always crowded. Those requests would be ahead of it in the service too, so holding it
-// back adds no deadlock.
+// Only the requests of older jobs crowd a lock. So a job cannot starve, even if its locks are never
+// all uncrowded at the same time. Those requests would be ahead of it in the service too, so
+// holding it back adds no deadlock.
 package backlog
 
 import (

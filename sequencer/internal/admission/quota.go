@@ -121,7 +121,8 @@ func (q *Queue) reserveAcquire(r *reservation, user *account, req *pb.AcquireReq
 	if reserved.count == 0 {
 		growth -= session.Remembered // a new acquire frees what the last one still counts for
 	}
-	// Check even if the usage does not grow, or repeated sets could leave any number of minimum holds.
+	// Check even if the usage does not grow, or a user could leave any number of minimum holds by
+	// acquiring sets repeatedly.
 	if q.machine.Usage(user.name).Leases+r.usage[user.name].Leases+growth > user.quota.Leases {
 		return access.QuotaFullError("leases", user.quota.Leases)
 	}

@@ -41,7 +41,7 @@ from ._wire import Message
 class Session:
     """An owner of leases, created by Client.session.
 
-    Threads and tasks can share a session. It sends one acquire at a time, so they wait for each other.
+    Threads and tasks can share a session. It sends one acquire at a time.
     """
 
     def __init__(self, state: SessionState, owner: Caller) -> None:

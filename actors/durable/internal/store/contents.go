@@ -30,8 +30,8 @@ type Contents struct {
 	Members *member.Table
 	// Ignored says what is wrong with each corrupt snapshot. The log makes up for them.
 	Ignored []error
-	// Rollback is why this member must not start again, if it has noticed a rollback, and otherwise
-	// nil. See [Store.RecordRollback].
+	// Rollback is the evidence of a rollback that forbids this member to start, or nil. See
+	// [Store.RecordRollback].
 	Rollback error
 
 	state *raftpb.HardState
