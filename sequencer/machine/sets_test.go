@@ -2,11 +2,13 @@ package machine_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/machine/machinetest"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -170,5 +172,24 @@ func TestN15_ExpiryGivesATurnToASetBehindAReader(t *testing.T) {
 	f.Sleep(time.Second)
 	if s := summaryOf(f, "set"); s.Leases != 2 {
 		t.Errorf("the set is %+v after the expiry", s)
+	}
+}
+
+// One request replaces a set that keeps A, and also closes a deadlock.
+func TestN15_ReplacedSetReleasesItsLeasesBeforeAVictimIsChosen(t *testing.T) {
+	f := machinetest.NewFleet(t)
+	f.Acquire("holder", "L")
+	f.Acquire("newer", "X")
+	f.Acquire("holder", "X")
+	f.Request(&pb.AcquireRequest{SessionId: "set", Locks: []*pb.Claim{{Lock: "A"}, {Lock: "L", Latest: 1}}})
+	var got []lease.EventType
+	f.Observe(machine.Observer{Event: func(e *lease.Event) {
+		if e.Type == lease.EventLeaseEnded || e.Type == lease.EventDeadlock {
+			got = append(got, e.Type)
+		}
+	}})
+	f.Request(&pb.AcquireRequest{SessionId: "newer", Lock: "L", Latest: 2})
+	if want := []lease.EventType{lease.EventLeaseEnded, lease.EventDeadlock}; !slices.Equal(got, want) {
+		t.Errorf("got the events %v, want %v", got, want)
 	}
 }
