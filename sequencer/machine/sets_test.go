@@ -193,3 +193,15 @@ func TestN15_ReplacedSetReleasesItsLeasesBeforeAVictimIsChosen(t *testing.T) {
 		t.Errorf("got the events %v, want %v", got, want)
 	}
 }
+
+// A new seq withdraws the writer's request, which brings an older set to the front of the queue.
+func TestN15_SetHasItsTurnBeforeTheRequestThatLetItAdvance(t *testing.T) {
+	f := machinetest.NewFleet(t)
+	f.Request(&pb.AcquireRequest{SessionId: "reader", Lock: "A", Mode: pb.Mode_MODE_SHARED})
+	f.Acquire("writer", "A")
+	f.Request(&pb.AcquireRequest{SessionId: "set", Locks: []*pb.Claim{{Lock: "A", Mode: pb.Mode_MODE_SHARED}, {Lock: "B"}}})
+	f.Acquire("writer", "B")
+	if s := summaryOf(f, "set"); s.Leases != 2 {
+		t.Errorf("the set is %+v, want it to get B before the writer", s)
+	}
+}
