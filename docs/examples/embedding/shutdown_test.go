@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"slices"
 	"testing"
@@ -159,6 +160,18 @@ func awaitWaiters(t *testing.T, c *client.Client, n int) {
 		}
 		time.Sleep(time.Millisecond)
 	}
+}
+
+func TestExportsShareThreeConnections(t *testing.T) {
+	locktest.Run(t, func(t *testing.T, env *locktest.Env) {
+		var tasks []job.Task
+		for i := range 10 {
+			task := export{name: "job", inputs: []string{"tables/in"}, output: fmt.Sprint("tables/", i)}.task()
+			task.Func = sleep(2 * time.Second)
+			tasks = append(tasks, task)
+		}
+		wantTally(t, runAll(after(t, time.Second), env.System, env.Client, tasks), tally{finished: 3, neverRan: 7})
+	})
 }
 
 func TestPausedPoolBlocksNoOtherJob(t *testing.T) {

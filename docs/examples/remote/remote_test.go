@@ -6,6 +6,7 @@ package remote
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -108,15 +109,35 @@ func TestFrozenWorkerLosesItsLock(t *testing.T) {
 	}
 	revision, err := c.Revision(ctx)
 	check(t, err)
-	check(t, worker.Process.Signal(syscall.SIGSTOP))
+	freeze(t, worker.Process)
+	check(t, c.WithLock(ctx, "L", func(context.Context, *client.Lease) error { return nil }))
+
+	// The successor's session marks the time of the freeze on the engine's clock.
+	var frozen time.Time
+	var ended *client.Event
 	for event, err := range c.Watch(ctx, &client.WatchRequest{AfterRevision: &revision}) {
 		check(t, err)
-		if event.Type != client.EventLeaseEnded {
-			continue
+		if event.Type == client.EventSessionOpened {
+			frozen = event.Time.AsTime()
+		} else if event.Lock == "L" && event.Type == client.EventLeaseEnded {
+			ended = event
+		} else if event.Lock == "L" && event.Type == client.EventGranted {
+			break
 		}
-		if event.Cause != client.CauseSessionExpired {
-			t.Errorf("got %v, want the session to expire", event)
+	}
+	held := ended.GetTime().AsTime().Sub(frozen)
+	if ended.GetCause() != client.CauseSessionExpired || held > ttl {
+		t.Errorf("got %v after %v, want the session to expire within %v", ended, held, ttl)
+	}
+}
+
+// freeze stops a child process and waits until it has stopped.
+func freeze(t *testing.T, p *os.Process) {
+	check(t, p.Signal(syscall.SIGSTOP))
+	for {
+		if _, err := syscall.Wait4(p.Pid, nil, syscall.WUNTRACED, nil); !errors.Is(err, syscall.EINTR) {
+			check(t, err)
+			return
 		}
-		return
 	}
 }
