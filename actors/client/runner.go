@@ -297,6 +297,7 @@ func (r *runner) ensureSession(ctx context.Context, w *wait) error {
 	if err := r.waitInBacklog(ctx, w); err != nil {
 		return fmt.Errorf("open session %q: %w", r.job.Name, err)
 	}
+	// WaitContext interrupts the call only after openGrace, so that no session is left behind.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stop := context.AfterFunc(r.job.WaitContext, func() {
