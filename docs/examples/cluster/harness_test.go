@@ -108,6 +108,7 @@ type harness struct {
 	ctx       context.Context
 	dir       string
 	list      string            // the value of -nodes
+	etcd      string            // the value of -etcd
 	endpoints map[string]string // by node
 	processes map[string]*process
 	client    *client.Client
@@ -120,9 +121,9 @@ type process struct {
 }
 
 // newHarness starts all nodes, with certificates from "lkactor cluster init".
-func newHarness(t *testing.T) *harness {
+func newHarness(t *testing.T, withEtcd bool) *harness {
 	h := &harness{T: t, dir: t.TempDir(), endpoints: map[string]string{}, processes: map[string]*process{}}
-	base := freePorts(t, 34)
+	base := freePorts(t, 36)
 	var entries, endpoints []string
 	for i, name := range names {
 		entries = append(entries, fmt.Sprintf("%s=localhost:%d", name, base+1+i))
@@ -139,8 +140,14 @@ func newHarness(t *testing.T) *harness {
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	t.Cleanup(cancel)
 	h.ctx = ctx
+	if withEtcd {
+		h.startEtcd(base+34, base+35)
+	}
 	for _, name := range names {
 		h.start(name, h.endpoints[name])
+		if withEtcd { // on this provider, nodes that start together can miss each other
+			h.awaitListener(h.endpoints[name])
+		}
 	}
 	h.client, err = client.Dial(h.ctx, client.Config{Endpoints: endpoints})
 	h.must(err)
@@ -166,20 +173,42 @@ search:
 	return 0
 }
 
+// startEtcd starts an etcd server, and waits until it listens.
+func (h *harness) startEtcd(clientPort, peerPort int) {
+	h.etcd = fmt.Sprint("127.0.0.1:", clientPort)
+	cmd := exec.Command("etcd", "--data-dir", filepath.Join(h.dir, "etcd"),
+		"--listen-client-urls", "http://"+h.etcd, "--advertise-client-urls", "http://"+h.etcd,
+		"--listen-peer-urls", fmt.Sprint("http://127.0.0.1:", peerPort))
+	h.launch("etcd", cmd)
+	h.awaitListener(h.etcd)
+}
+
+func (h *harness) awaitListener(address string) {
+	h.Helper()
+	h.await("a listener on "+address, func() bool {
+		conn, err := net.Dial("tcp", address)
+		return err == nil && conn.Close() == nil
+	})
+}
+
 func (h *harness) start(name, role string) {
-	out, err := os.CreateTemp(h.dir, name)
-	h.must(err)
-	defer out.Close()
-	cmd := exec.Command(os.Args[0], "-node", name, "-nodes", h.list, "-jobs", "10",
+	cmd := exec.Command(os.Args[0], "-node", name, "-nodes", h.list, "-etcd", h.etcd, "-jobs", "10",
 		"-running", fmt.Sprint(gatedJobs+deadlockingJobs), // all gated jobs must hold their locks at once
 		"-data", h.dir, "-certs", filepath.Join(h.dir, "certs", name))
 	cmd.Env = append(os.Environ(), roleVariable+"="+role)
+	h.processes[name] = h.launch(name, cmd)
+}
+
+// launch starts a process that ends with the test. If the test fails, it logs the output.
+func (h *harness) launch(name string, cmd *exec.Cmd) *process {
+	out, err := os.CreateTemp(h.dir, name)
+	h.must(err)
+	defer out.Close()
 	cmd.Stdout = out
 	cmd.Stderr = out
 	input, err := cmd.StdinPipe()
 	h.must(err)
 	h.must(cmd.Start())
-	h.processes[name] = &process{Cmd: cmd, input: input, output: out.Name()}
 	h.Cleanup(func() {
 		cmd.Process.Kill()
 		cmd.Wait()
@@ -187,6 +216,7 @@ func (h *harness) start(name, role string) {
 			h.Logf("output of %s:\n%s", name, h.read(out.Name()))
 		}
 	})
+	return &process{Cmd: cmd, input: input, output: out.Name()}
 }
 
 func (h *harness) kill(name string) {

@@ -21,8 +21,10 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 	"github.com/asynkron/protoactor-go/cluster"
 	"github.com/asynkron/protoactor-go/cluster/clusterproviders/automanaged"
+	"github.com/asynkron/protoactor-go/cluster/clusterproviders/etcd"
 	"github.com/asynkron/protoactor-go/cluster/identitylookup/disthash"
 	"github.com/asynkron/protoactor-go/remote"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
@@ -35,6 +37,7 @@ var (
 		"all nodes; each also uses PORT+10 and PORT+20")
 	data    = flag.String("data", filepath.Join(os.TempDir(), "lkactor-cluster"), "parent of the data directories")
 	certs   = flag.String("certs", "", "this node's folder from 'lkactor cluster init'; required beyond loopback")
+	useEtcd = flag.String("etcd", "", "comma-separated addresses of an etcd, through which the nodes find each other")
 	jobs    = flag.Int("jobs", 100, "number of jobs that this node submits")
 	running = flag.Uint("running", 8, "number of jobs that run at once, on all nodes together")
 )
@@ -81,6 +84,10 @@ func start() (n *node, err error) {
 			healthPort = port + 20
 		}
 	}
+	provider, err := newProvider(healthPort, healthAddresses)
+	if err != nil {
+		return nil, err
+	}
 	if *certs != "" {
 		replication.TLS, err = durable.LoadTLS(*certs)
 		if err != nil {
@@ -107,13 +114,21 @@ func start() (n *node, err error) {
 	n.locks = n.engine.Client()
 
 	kind := cluster.NewKind("job", actor.PropsFromProducer(func() actor.Actor { return &grain{locks: n.locks} }))
-	// This provider needs no other program. It drops a node that misses one health check, until
-	// that node restarts. That moves grains, but has no effect on locks.
-	provider := automanaged.NewWithConfig(time.Second, healthPort, healthAddresses...)
 	config := cluster.Configure("scheduler", provider, disthash.New(), grainPort, cluster.WithKinds(kind))
 	n.grains = cluster.New(system, config)
 	n.grains.StartMember()
 	return n, nil
+}
+
+// newProvider returns the provider that tells Proto.Actor which nodes are alive. It decides where
+// grains run, and has no effect on locks.
+func newProvider(healthPort int, healthAddresses []string) (cluster.ClusterProvider, error) {
+	if *useEtcd == "" {
+		// This provider needs no other program, but drops a node that misses one health check.
+		return automanaged.NewWithConfig(time.Second, healthPort, healthAddresses...), nil
+	}
+	config := clientv3.Config{Endpoints: strings.Split(*useEtcd, ","), DialTimeout: 5 * time.Second}
+	return etcd.NewWithConfig("/protoactor", config)
 }
 
 // run schedules jobs until a signal arrives or the engine fails, and then stops the node.

@@ -11,14 +11,24 @@ import (
 	"testing"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"github.com/leasekeeper/lkactor/actors/client"
 )
 
 func TestSchedulerSurvivesLossOfLeader(t *testing.T) {
+	t.Run("automanaged", func(t *testing.T) { testLossOfLeader(t, false) })
+	t.Run("etcd", func(t *testing.T) { testLossOfLeader(t, true) })
+}
+
+func testLossOfLeader(t *testing.T, withEtcd bool) {
 	began := time.Now()
-	h := newHarness(t)
+	h := newHarness(t, withEtcd)
 	for _, name := range names {
 		h.awaitOutput(name, "all jobs finished")
+	}
+	if withEtcd {
+		h.checkRegisteredInEtcd()
 	}
 	// The node with the monitor will become the leader, and die.
 	monitor := h.awaitMonitor(client.Token(began.UnixMicro())) // AutoTokenFloor is above this
@@ -76,6 +86,19 @@ func TestSchedulerSurvivesLossOfLeader(t *testing.T) {
 	h.must(gate.Release(h.ctx))
 	h.awaitOutput(submitter, "finished batch second")
 	h.nextToken(token)
+}
+
+// checkRegisteredInEtcd checks that the nodes really use etcd.
+func (h *harness) checkRegisteredInEtcd() {
+	h.Helper()
+	c, err := clientv3.New(clientv3.Config{Endpoints: []string{h.etcd}})
+	h.must(err)
+	defer c.Close()
+	registered, err := c.Get(h.ctx, "/protoactor/", clientv3.WithPrefix())
+	h.must(err)
+	if len(registered.Kvs) != len(names) {
+		h.Fatalf("etcd has %d nodes, want %d", len(registered.Kvs), len(names))
+	}
 }
 
 // A holder is a job that holds a lock.
