@@ -2,6 +2,7 @@ package actors_test
 
 import (
 	"go/ast"
+	"go/doc"
 	"go/types"
 	"path"
 	"regexp"
@@ -143,10 +144,15 @@ func TestOtherPackagesSayThatTheyArePlumbing(t *testing.T) {
 		}
 	}
 	const notice = "is plumbing, with no compatibility promise"
+	role := regexp.MustCompile(`is the part of the |lkactor's own tests`)
 	for dir, comment := range comments {
 		first, _, _ := strings.Cut(comment, "\n\n")
 		if !strings.Contains(strings.ReplaceAll(first, "\n", " "), notice) {
 			t.Errorf("the first paragraph of package %s must say that it %s", dir, notice)
+		}
+		// A listing of packages shows only the first sentence.
+		if sentence := new(doc.Package).Synopsis(comment); !role.MatchString(sentence) {
+			t.Errorf("the first sentence of package %s must match %q, but is %q", dir, role, sentence)
 		}
 	}
 }

@@ -1,5 +1,6 @@
-// Package clientactor keeps the state of one client of the lock service: what it holds and awaits,
-// its deadline, and its last acquire. The package is plumbing, with no compatibility promise.
+// Package clientactor is the part of the engine that keeps the state of one client: what it holds
+// and awaits, its deadline, and its last acquire. The package is plumbing, with no compatibility
+// promise.
 //
 // A client is either a session of a running service or a plain client: a name in a plain log. Only
 // a session has a deadline and remembers its last acquire.

@@ -1,6 +1,6 @@
-// Package deadlock maintains the wait-for graph, and chooses the youngest client of each deadlock
-// as its victim. The package is plumbing, with no compatibility promise. Rule numbers such as D3
-// refer to docs/reference/rules.md.
+// Package deadlock is the part of the engine that maintains the wait-for graph and chooses the
+// youngest client of each deadlock as its victim. The package is plumbing, with no compatibility
+// promise. Rule numbers such as D3 refer to docs/reference/rules.md.
 //
 // [Graph] is a deterministic state machine that is built incrementally from the locks' events.
 // [Actor] owns a Graph and runs it as a Proto.Actor actor.

@@ -1,6 +1,6 @@
-// Package lockactor implements one lock: its holders, queue, token counter, minimum hold, pool size
-// and stored values. The package is plumbing, with no compatibility promise. Rule numbers such as
-// Q3 refer to docs/reference/rules.md.
+// Package lockactor is the part of the engine that implements one lock: its holders, queue, token
+// counter, minimum hold, pool size and stored values. The package is plumbing, with no
+// compatibility promise. Rule numbers such as Q3 refer to docs/reference/rules.md.
 //
 // [Lock] is a deterministic state machine. It knows nothing about other locks or about session
 // deadlines, and it reads no clock: each command carries the current instant. [Actor] owns a Lock

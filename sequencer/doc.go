@@ -1,5 +1,5 @@
-// Package sequencer implements the sequencer actor, which puts all operations in one global order.
-// The package is plumbing, with no compatibility promise.
+// Package sequencer is the part of the engine that puts all operations in one global order: the
+// sequencer actor. The package is plumbing, with no compatibility promise.
 //
 // The actor ([Spawn]) orders the requests, stamps them with the time, logs them through a
 // [Journal], and forwards them to the state machine:

@@ -1,5 +1,5 @@
-// Package certs names and parses the certificate files that package durable, the client and the
-// lkactor command share. The package is plumbing, with no compatibility promise.
+// Package certs is the part of the journal, the client and the lkactor command that names and
+// parses their certificate files. The package is plumbing, with no compatibility promise.
 package certs
 
 import (

@@ -1,6 +1,7 @@
-// Package cell implements the fenced key-value store of one scope as a plain value. A scope is the
-// data that one lock protects, and its store rejects a write whose token is below one that it has
-// accepted (F1, F2). The package is plumbing, with no compatibility promise.
+// Package cell is the part of the engine that implements the fenced key-value store of one scope as
+// a plain value. A scope is the data that one lock protects, and its store rejects a write whose
+// token is below one that it has accepted (F1, F2). The package is plumbing, with no compatibility
+// promise.
 //
 // The engine's locks and fence.Memory both use it, so they compare tokens in the same way.
 package cell

@@ -1,6 +1,6 @@
-// Package lease defines the values that the state machines exchange: a [ClientInfo], its [Entry] on
-// a lock, and the [Event] that reports a change. The package is plumbing, with no compatibility
-// promise.
+// Package lease is the part of the engine that defines the values that its state machines exchange:
+// a [ClientInfo], its [Entry] on a lock, and the [Event] that reports a change. The package is
+// plumbing, with no compatibility promise.
 //
 // Programs know [Token] as client.Token or fence.Token, and need none of the other types.
 //

@@ -1,6 +1,6 @@
-// Package queue implements a queue that is ordered by arrival number. Most requests join its end,
-// but a set takes its place by the number that it got when it first arrived, which may be in the
-// middle (N15). The package is plumbing, with no compatibility promise.
+// Package queue is the part of the engine that keeps a queue ordered by arrival number. Most
+// requests join its end, but a set takes its place by the number that it got when it first arrived,
+// which may be in the middle (N15). The package is plumbing, with no compatibility promise.
 package queue
 
 // A Queue is a doubly linked list in the order of its elements' numbers. The zero value is empty. A

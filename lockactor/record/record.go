@@ -1,7 +1,7 @@
-// Package record defines the two stored values in which a lock remembers past work. One is the
-// version of the last grant, so that older work never follows newer work (N13). The other lists the
-// values, such as dates, for which work has succeeded, so that it is not repeated (N14). The
-// package is plumbing, with no compatibility promise.
+// Package record is the part of the engine that defines the two stored values in which a lock
+// remembers past work. One is the version of the last grant, so that older work never follows newer
+// work (N13). The other lists the values, such as dates, for which work has succeeded, so that it
+// is not repeated (N14). The package is plumbing, with no compatibility promise.
 //
 // Users can overwrite a record like any stored value, so every function accepts any text.
 package record

@@ -1,7 +1,7 @@
-// Package slicemap implements a map for collections that usually have one or two entries but may
-// have millions, such as the leases of a client. It uses less memory than a built-in map while it
-// is small, and its entries can be visited by index. The package is plumbing, with no compatibility
-// promise.
+// Package slicemap is the part of the engine that implements a map for collections that usually
+// have one or two entries but may have millions, such as the leases of a client. It uses less
+// memory than a built-in map while it is small, and its entries can be visited by index. The
+// package is plumbing, with no compatibility promise.
 package slicemap
 
 // maxScan is the size up to which a Map finds keys by linear search.

@@ -1,5 +1,5 @@
-// Package access defines users, their roles and their quotas. See docs/guides/users.md. The package
-// is plumbing, with no compatibility promise.
+// Package access is the part of the engine that defines users, their roles and their quotas. See
+// docs/guides/users.md. The package is plumbing, with no compatibility promise.
 //
 // None of these is replicated: they travel with each call, and the log records only the user's
 // name. Changing them therefore never changes the result of a logged command.

@@ -1,6 +1,6 @@
-// Package history writes and searches the history files of a live engine. The history consists of
-// the events that the members record on disk (E3). The package is plumbing, with no compatibility
-// promise.
+// Package history is the part of the engine that writes and searches history files. The history
+// consists of the events that the members record on disk (E3). The package is plumbing, with no
+// compatibility promise.
 //
 // A file has one JSON object per line: a header, a mark with the number of the last command before
 // the file, the leases, requests and minimum holds at that point, and then what happened. All but

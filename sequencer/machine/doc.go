@@ -1,6 +1,6 @@
-// Package machine implements the rules of the lock service as a deterministic state machine. It
-// reads no clock, does no I/O and starts no goroutines, so the same log produces the same results
-// everywhere. The package is plumbing, with no compatibility promise.
+// Package machine is the part of the engine that implements the rules of the lock service as a
+// deterministic state machine. It reads no clock, does no I/O and starts no goroutines, so the same
+// log produces the same results everywhere. The package is plumbing, with no compatibility promise.
 //
 // A [Machine] runs either a [plain] log ([NewPlain], [Machine.Do]) or the commands of a live
 // engine, a running service ([NewLive], [Machine.Apply]). It keeps the clock, the names and the

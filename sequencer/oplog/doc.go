@@ -1,5 +1,5 @@
-// Package oplog reads plain operation logs and encodes their results. The package is plumbing, with
-// no compatibility promise.
+// Package oplog is the part of the engine that reads plain operation logs and encodes their
+// results. The package is plumbing, with no compatibility promise.
 //
 // A log is a sequence of JSON operations such as ["acquire", 0, "etl-a", "exports/daily", 30], laid
 // out as an [Array] or as [Lines]. A [Decoder] streams, so a log may be larger than memory. One

@@ -1,6 +1,6 @@
-// Package request classifies the requests of the API in one table, and checks their arguments and
-// their sender's role. The sequencer, the server and the Go client all consult it. The package is
-// plumbing, with no compatibility promise.
+// Package request is the part of the engine that classifies the requests of the API in one table
+// and checks their arguments and their sender's role. The sequencer, the server and the Go client
+// all consult it. The package is plumbing, with no compatibility promise.
 //
 // Nothing here depends on the engine's state. Everything is safe for concurrent use.
 package request

@@ -1,5 +1,5 @@
-// Package transport delivers requests to a lock service. It is plumbing, with no compatibility
-// promise: programs use package client.
+// Package transport is the part of the client that delivers requests to a lock service. It is
+// plumbing, with no compatibility promise: programs use package client.
 //
 // A [Client] retries each request until it has a response. If it was dialed, it also batches
 // requests and chooses among the members, as "Choosing a member" in docs/reference/protocol.md

@@ -1,5 +1,5 @@
-// Package contexttest has a context for tests of cancellation. It is plumbing, with no
-// compatibility promise.
+// Package contexttest supports lkactor's own tests with a context for testing cancellation. It is
+// plumbing, with no compatibility promise.
 package contexttest
 
 import (

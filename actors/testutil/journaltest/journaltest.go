@@ -1,4 +1,4 @@
-// Package journaltest lets the tests of this module give an engine a journal of their own. The
+// Package journaltest supports lkactor's own tests by letting them replace an engine's journal. The
 // package is plumbing, with no compatibility promise.
 package journaltest
 

@@ -1,5 +1,5 @@
-// Package logtest collects output in the tests of this module.
-// The package is plumbing, with no compatibility promise.
+// Package logtest supports lkactor's own tests by collecting their log output. The package is
+// plumbing, with no compatibility promise.
 package logtest
 
 import (

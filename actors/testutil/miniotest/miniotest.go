@@ -1,7 +1,7 @@
 //go:build integration && linux
 
-// Package miniotest runs a MinIO server for integration tests. The minio program must be on PATH.
-// The package is plumbing, with no compatibility promise.
+// Package miniotest supports lkactor's own tests by running a MinIO server. The minio program must
+// be on PATH. The package is plumbing, with no compatibility promise.
 package miniotest
 
 import (

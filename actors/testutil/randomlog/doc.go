@@ -1,6 +1,6 @@
-// Package randomlog generates reproducible random logs for tests and shrinks the ones that fail.
-// [Log] generates a plain log (see package plain), and [Commands] generates the commands of a live
-// engine. The package is plumbing, with no compatibility promise.
+// Package randomlog supports lkactor's own tests by generating reproducible random logs and
+// shrinking the ones that fail. [Log] generates a plain log (see package plain), and [Commands]
+// generates the commands of a live engine. The package is plumbing, with no compatibility promise.
 //
 // Uniformly random requests would mostly be rejected. The generators therefore run each log through
 // the reference model as they build it, and usually aim the next request at an existing lease,

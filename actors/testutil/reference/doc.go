@@ -1,6 +1,6 @@
-// Package reference models the rules in docs/reference/rules.md, as an oracle for tests. [Service]
-// runs plain logs and [Live] runs the commands of a live engine. The package is plumbing, with no
-// compatibility promise.
+// Package reference supports lkactor's own tests with an independent model of the rules in
+// docs/reference/rules.md. [Service] runs plain logs and [Live] runs the commands of a live engine.
+// The package is plumbing, with no compatibility promise.
 //
 // Both are written from the rules and favor obviousness over speed: they keep flat lists, scan them
 // for every decision and rebuild the wait-for graph for every search. They share only the protobuf

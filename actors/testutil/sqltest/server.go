@@ -1,7 +1,7 @@
 //go:build unix
 
-// Package sqltest starts temporary database servers for examples and integration tests. The package
-// is plumbing, with no compatibility promise.
+// Package sqltest supports lkactor's own tests and examples by starting temporary database servers.
+// The package is plumbing, with no compatibility promise.
 //
 // Each server listens on the loopback interface and keeps its data in a new temporary directory.
 // The database programs must already be installed. The package links no database driver, and

@@ -1,4 +1,5 @@
-// Package e2e tests lkactor as a program, with real processes, signals, files and sockets.
+// Package e2e has lkactor's own tests that run the program, with real processes, signals, files and
+// sockets.
 //
 // The tests that need only Go run by default. The others need the integration tag, Linux, and the
 // programs that .ci/run installs:

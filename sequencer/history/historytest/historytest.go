@@ -1,5 +1,5 @@
-// Package historytest writes histories for tests and benchmarks, from commands with chosen
-// timestamps. The package is plumbing, with no compatibility promise.
+// Package historytest supports lkactor's own tests and benchmarks by writing histories from
+// commands with chosen timestamps. The package is plumbing, with no compatibility promise.
 package historytest
 
 import (

@@ -1,5 +1,5 @@
-// Package machinetest drives a live machine in tests. It is plumbing, with no compatibility
-// promise.
+// Package machinetest supports lkactor's own tests by driving a live machine. It is plumbing, with
+// no compatibility promise.
 package machinetest
 
 import (
