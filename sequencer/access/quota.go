@@ -28,7 +28,7 @@ type Quota struct {
 	Watches int
 	// StoredBytes limits the store, and is at most 1 GiB. The size of a value includes its key, its
 	// lock's name and 256 bytes of overhead. All values of a lock are charged to the user who last
-	// wrote to it.
+	// wrote to it. A lock's existing records of once and latest may grow beyond the limit.
 	StoredBytes int
 	// InFlight limits the requests in progress, not counting parked ones. Their total size is
 	// limited to InFlight times 4 KiB. Both limits apply separately to reads, to the requests that
@@ -112,12 +112,23 @@ func LimitError(name string, value any) *pb.Error {
 // other sessions did not fill it.
 func QuotaFullError(name string, value int) *pb.Error {
 	err := pb.Errorf(pb.Reason_REASON_LIMIT_EXCEEDED, "the user's other jobs fill the %[1]s quota of %[2]d; "+
-		"run 'lkactor why' to see which lock they are waiting for, "+
-		"or raise quota.%[1]s in the server's auth file, or in Config.Quota of an embedded engine",
-		name, value)
+		"run 'lkactor why' to see which lock they are waiting for, or %[3]s", name, value, howToRaise(name))
 	err.Field = name
 	err.QuotaFull = true
 	return err
+}
+
+// StoreFullError returns the error for a request that would exceed a quota of stored bytes.
+func StoreFullError(value int) *pb.Error {
+	err := LimitError("stored_bytes", value)
+	err.Message += ", which also counts the records of once and latest; " +
+		"run 'lkactor locks --stored' and clear the locks that are no longer used with 'lkactor once clear', or " +
+		howToRaise(err.Field)
+	return err
+}
+
+func howToRaise(quota string) string {
+	return "raise quota." + quota + " in the server's auth file, or in Config.Quota of an embedded engine"
 }
 
 // OverloadError is like [LimitError] for a limit on concurrent work. It tells the client to retry.

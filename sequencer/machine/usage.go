@@ -97,22 +97,17 @@ func (m *Machine) StoreGrowth(lock, key, value string) int {
 	return storedSize(lock, 1, len(key)+len(value))
 }
 
-// RecordGrowth returns the number of bytes that a lock needs to record the version of a job's work
-// (latest) and the value for which it has succeeded (once). Either may be zero. It also returns the
-// user who would be charged if requester caused that (N14).
-func (m *Machine) RecordGrowth(lock, requester string, latest int64, once string) (growth int, payer string) {
-	payer = m.peekLock(lock).recordPayer(requester)
-	if once != "" {
-		values := m.storedValue(lock, record.OnceKey)
-		if record.HasValue(values, once) {
-			return 0, payer
-		}
-		growth += max(0, m.StoreGrowth(lock, record.OnceKey, record.AppendValue(values, once)))
+// NewRecordBytes returns the size of the records that a lock would have to create for the version
+// of a job's work (latest) and the value for which it has succeeded (once). Either may be zero. It
+// also returns the user who would be charged if requester caused that (N14).
+func (m *Machine) NewRecordBytes(lock, requester string, latest int64, once string) (bytes int, payer string) {
+	if once != "" && m.storedValue(lock, record.OnceKey) == "" {
+		bytes += storedSize(lock, 1, len(record.OnceKey)+len(once))
 	}
-	if latest != 0 {
-		growth += max(0, m.StoreGrowth(lock, record.LatestKey, record.FormatVersion(latest)))
+	if latest != 0 && m.storedValue(lock, record.LatestKey) == "" {
+		bytes += storedSize(lock, 1, len(record.LatestKey)+len(record.FormatVersion(latest)))
 	}
-	return growth, payer
+	return bytes, m.peekLock(lock).recordPayer(requester)
 }
 
 // recordPayer returns the user to charge for a version or a once value that requester makes the

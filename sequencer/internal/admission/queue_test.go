@@ -238,10 +238,10 @@ func TestFailAnswersOnlyQueuedCalls(t *testing.T) {
 	h.wantNext(h.add("a", "open_session{}"))
 }
 
-// markDone applies a MarkDone of the given user to lock L, which must have issued token 1.
-func (h *harness) markDone(user, value string) {
+// markDone applies a MarkDone to lock L, which must have issued token 1.
+func (h *harness) markDone(value string) {
 	req := parse(h.t, fmt.Sprintf("mark_done{lock:'L' token:1 once:%q}", value))
-	resp := h.fleet.Apply(&pb.Command{User: user, Kind: &pb.Command_Request{Request: req}})
+	resp := h.fleet.Apply(&pb.Command{Kind: &pb.Command_Request{Request: req}})
 	if err := resp.GetError(); err != nil {
 		h.t.Fatal(err)
 	}
@@ -250,7 +250,8 @@ func (h *harness) markDone(user, value string) {
 func TestRecordsUseTheQuotaOfTheChargedUser(t *testing.T) {
 	h := newHarness(t, access.Quota{StoredBytes: 100})
 	h.fleet.Queue("L", 1)
-	h.markDone("ann", "x")
+	write := parse(t, "write{lock:'L' key:'k' value:'v' token:1}")
+	h.fleet.Apply(&pb.Command{User: "ann", Kind: &pb.Command_Request{Request: write}})
 
 	// This leader has had no call from ann, so it does not know her quota yet.
 	const markDone = "mark_done{lock:'L' token:1 once:'y'}"
@@ -287,7 +288,7 @@ func TestLongListOfValuesMakesItsRequestsExpensive(t *testing.T) {
 		}
 		before := share()
 		for i := range 500 {
-			h.markDone("", fmt.Sprintf("%064d", i))
+			h.markDone(fmt.Sprintf("%064d", i))
 		}
 		if after := share(); before != calls || after > calls/2 {
 			t.Errorf("%s: a share has %d calls without values, and %d with them", format, before, after)

@@ -77,7 +77,7 @@ func (q *Queue) reserveUsage(r *reservation, user *account, delta machine.Usage)
 	case delta.Sessions > 0 && total.Sessions > user.quota.Sessions:
 		return access.QuotaFullError("sessions", user.quota.Sessions)
 	case delta.StoredBytes > 0 && total.StoredBytes > user.quota.StoredBytes:
-		return access.LimitError("stored_bytes", user.quota.StoredBytes)
+		return access.StoreFullError(user.quota.StoredBytes)
 	}
 	r.usage[user.name] = reserved
 	return nil
@@ -135,11 +135,14 @@ func (q *Queue) reserveAcquire(r *reservation, user *account, req *pb.AcquireReq
 
 // reserveRecords reserves the room in a lock's store for the version of a job's work (latest) and
 // the value that it will mark as done (once). Either may be zero (N14).
+//
+// Only a new record needs room. The growth of an existing record is bounded, and refusing it would
+// stop a whole fleet weeks after it was deployed, or make finished work run again.
 func (q *Queue) reserveRecords(r *reservation, user *account, lock string, latest int64, once string) *pb.Error {
 	if latest == 0 && once == "" {
 		return nil
 	}
-	growth, name := q.machine.RecordGrowth(lock, user.name, latest, once)
+	growth, name := q.machine.NewRecordBytes(lock, user.name, latest, once)
 	payer := cmp.Or(r.stores[lock], q.accounts[name])
 	if payer == nil {
 		// A quota arrives with its user's calls, and this leader has had none from the payer.
