@@ -53,6 +53,13 @@ func (c *Client) ContendedLocks(ctx context.Context, prefix string) iter.Seq2[*L
 	return c.locks(ctx, &pb.ListLocksRequest{Prefix: prefix, Contended: true})
 }
 
+// StoredLocks is like [Client.Locks] for the locks that have stored values, whether or not they are
+// in use. That includes the records of [Once] and [Latest]. Each lock's StoredBytes count against
+// the quota of the user in its StoredBy.
+func (c *Client) StoredLocks(ctx context.Context, prefix string) iter.Seq2[*LockStatus, error] {
+	return c.locks(ctx, &pb.ListLocksRequest{Prefix: prefix, Stored: true})
+}
+
 func (c *Client) locks(ctx context.Context, filter *pb.ListLocksRequest) iter.Seq2[*LockStatus, error] {
 	return paginate(func(cursor string) ([]*LockStatus, string, error) {
 		req := proto.CloneOf(filter)

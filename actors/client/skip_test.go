@@ -13,6 +13,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -190,6 +191,39 @@ func TestWorkDoesNotStartWithoutRoomToRecord(t *testing.T) {
 			wantError(t, err, client.ErrLimitExceeded)
 			wantLock(t, c, "a", "")
 		}
+	})
+}
+
+// The fleet and its quota are a 500th of 1,000 hourly tasks with a server's default.
+func TestHourlyTasksKeepRunningWhenTheirRecordsFillTheQuota(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const day, tasks = 24, 2
+		quota := actors.Quota{StoredBytes: access.UserQuota().StoredBytes / 500}
+		c := newClient(t, transportOf(startEngineOn(t, newSystem(), actors.Config{Quota: quota})).RoundTrip)
+		usage := func() (percent int) {
+			bytes := 0
+			for lock, err := range c.StoredLocks(t.Context(), "") {
+				check(t, err)
+				bytes += int(lock.StoredBytes)
+			}
+			return 100 * bytes / quota.StoredBytes
+		}
+		for hour := range sized(35, 60) * day {
+			for task := range tasks {
+				period := client.Once(time.Now().UTC().Format(time.RFC3339))
+				claim := client.Lock(fmt.Sprint("tasks/export-", task), period)
+				check(t, run(t.Context(), c, []client.Claim{claim}, noWork))
+			}
+			if hour == 27*day && (usage() <= 80 || usage() > 85) {
+				t.Errorf("the quota is %d %% full after 27 days, want just above the alert's 80 %%", usage())
+			}
+			time.Sleep(time.Hour)
+		}
+		wantEqual(t, "over the quota", usage() > 100, true)
+
+		err := run(t.Context(), c, claims("tasks/new", client.Once("v")), noWork)
+		wantError(t, err, client.ErrLimitExceeded)
+		wantMessage(t, err, "records of once and latest.*'lkactor locks --stored'.*raise quota.stored_bytes")
 	})
 }
 

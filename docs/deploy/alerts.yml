@@ -69,6 +69,19 @@ groups:
         annotations:
           summary: "Requests of user '{{ $labels.user }}' exceed the {{ $labels.limit }} limit."
           runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#lockserveroverloaded
+      - alert: StoreQuotaNearlyFull
+        expr: max by (user, limit) (lkactor_quota_used{limit="stored_bytes"} / lkactor_quota_max) > 0.8
+        for: 1h
+        annotations:
+          summary: "User '{{ $labels.user }}' uses {{ $value | humanizePercentage }} of its stored_bytes quota. Run 'lkactor locks --stored'."
+          runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#storequotanearlyfull
+      - alert: JobQuotaFull
+        # A full quota has a little room whenever a job has just ended, or if the next job needs many leases.
+        expr: max by (user, limit) (lkactor_quota_used{limit=~"sessions|leases"} / lkactor_quota_max) > 0.95
+        for: 10m
+        annotations:
+          summary: "The {{ $labels.limit }} quota of user '{{ $labels.user }}' is full, so its new jobs wait. Run 'lkactor why'."
+          runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#jobquotafull
       - alert: LockHistoryHasGap
         expr: increase(lkactor_history_dropped_total[15m]) > 0
         annotations:

@@ -32,7 +32,8 @@ type lockIndex struct {
 	listed    *btree.BTreeG[string] // those that are in use or have a pool size
 	contended *btree.BTreeG[string]
 	sized     *btree.BTreeG[string]
-	droppable *list.List // of *lockRecord, least recently used first
+	stored    *btree.BTreeG[string] // those that have stored values
+	droppable *list.List            // of *lockRecord, least recently used first
 
 	held   int // the number of locks that have a holder or a minimum hold
 	paused int // the number of locks whose size is 0
@@ -40,7 +41,7 @@ type lockIndex struct {
 
 // lockIndexState records where a lock is in the lockIndex.
 type lockIndexState struct {
-	isListed, isContended, isSized, isHeld, isPaused bool
+	isListed, isContended, isSized, isStored, isHeld, isPaused bool
 
 	droppable *list.Element // nil if the lock is listed or stores a value
 	lastUsed  lease.Instant
@@ -51,6 +52,7 @@ func newLockIndex() lockIndex {
 		listed:    btree.NewOrderedG[string](btreeDegree),
 		contended: btree.NewOrderedG[string](btreeDegree),
 		sized:     btree.NewOrderedG[string](btreeDegree),
+		stored:    btree.NewOrderedG[string](btreeDegree),
 		droppable: list.New(),
 	}
 }
@@ -86,6 +88,7 @@ func (x *lockIndex) update(l *lockRecord, usedAt lease.Instant) {
 	setMember(x.listed, l.name, &l.isListed, l.InUse() || l.Size != nil)
 	setMember(x.contended, l.name, &l.isContended, l.Waiters > 0)
 	setMember(x.sized, l.name, &l.isSized, l.Size != nil)
+	setMember(x.stored, l.name, &l.isStored, l.Values > 0)
 	setCounted(&x.held, &l.isHeld, l.Holders > 0 || l.MinHold)
 	setCounted(&x.paused, &l.isPaused, l.Size.Paused())
 
@@ -93,7 +96,7 @@ func (x *lockIndex) update(l *lockRecord, usedAt lease.Instant) {
 		x.droppable.Remove(l.droppable)
 		l.droppable = nil
 	}
-	if !l.isListed && l.Values == 0 {
+	if !l.isListed && !l.isStored {
 		l.droppable = x.droppable.PushBack(l)
 	}
 }

@@ -52,6 +52,16 @@ type LockInfo struct {
 // Lock returns the summary of a lock. A lock without a record is idle at the token floor (E4).
 func (r Reader) Lock(name string) LockInfo { return LockInfo{name, r.m.peekLock(name).Summary} }
 
+// Stored returns the size of a lock's stored values, and the user whose quota they count against.
+// Both are zero if the lock stores nothing.
+func (r Reader) Stored(lock string) (bytes int, user string) {
+	l := r.m.peekLock(lock)
+	if l.storedBytes == 0 {
+		return 0, ""
+	}
+	return l.storedBytes, l.storedBy
+}
+
 // Describe returns the holders and waiters of a lock. It sends a message if the lock is in use.
 func (r Reader) Describe(lock string, query lockactor.Describe) *lockactor.Description {
 	return r.m.describeLock(r.m.peekLock(lock), query)
@@ -81,6 +91,11 @@ func (r Reader) ContendedLocks(start string) iter.Seq[string] {
 
 // SizedLocks is like [Reader.Locks] for the locks that have a size.
 func (r Reader) SizedLocks(start string) iter.Seq[string] { return ascend(r.m.live.locks.sized, start) }
+
+// StoredLocks is like [Reader.Locks] for the locks that have stored values, even if they are idle.
+func (r Reader) StoredLocks(start string) iter.Seq[string] {
+	return ascend(r.m.live.locks.stored, start)
+}
 
 func ascend[T any](tree *btree.BTreeG[T], start T) iter.Seq[T] {
 	return func(yield func(T) bool) { tree.AscendGreaterOrEqual(start, yield) }

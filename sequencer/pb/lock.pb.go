@@ -1844,7 +1844,9 @@ type ListLocksRequest struct {
 	// holders or waiters, or has left the minimum hold.
 	Host string `protobuf:"bytes,6,opt,name=host,proto3" json:"host,omitempty"`
 	// Return only locks that have a stored size.
-	Sized         bool `protobuf:"varint,7,opt,name=sized,proto3" json:"sized,omitempty"`
+	Sized bool `protobuf:"varint,7,opt,name=sized,proto3" json:"sized,omitempty"`
+	// Return only locks that have stored values, whether or not they are in use.
+	Stored        bool `protobuf:"varint,8,opt,name=stored,proto3" json:"stored,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1924,6 +1926,13 @@ func (x *ListLocksRequest) GetHost() string {
 func (x *ListLocksRequest) GetSized() bool {
 	if x != nil {
 		return x.Sized
+	}
+	return false
+}
+
+func (x *ListLocksRequest) GetStored() bool {
+	if x != nil {
+		return x.Stored
 	}
 	return false
 }
@@ -4500,7 +4509,7 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\aBlocked\x12*\n" +
 	"\x06waiter\x18\x01 \x01(\v2\x12.lkactor.v1.WaiterR\x06waiter\x12\x12\n" +
 	"\x04lock\x18\x02 \x01(\tR\x04lock\x12/\n" +
-	"\x06holder\x18\x03 \x01(\v2\x17.lkactor.v1.SessionInfoR\x06holder\"\xc3\x01\n" +
+	"\x06holder\x18\x03 \x01(\v2\x17.lkactor.v1.SessionInfoR\x06holder\"\xdb\x01\n" +
 	"\x10ListLocksRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x16\n" +
@@ -4508,7 +4517,8 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\tcontended\x18\x04 \x01(\bR\tcontended\x12\x1a\n" +
 	"\bcontains\x18\x05 \x01(\tR\bcontains\x12\x12\n" +
 	"\x04host\x18\x06 \x01(\tR\x04host\x12\x14\n" +
-	"\x05sized\x18\a \x01(\bR\x05sized\"x\n" +
+	"\x05sized\x18\a \x01(\bR\x05sized\x12\x16\n" +
+	"\x06stored\x18\b \x01(\bR\x06stored\"x\n" +
 	"\x11ListLocksResponse\x12&\n" +
 	"\x05locks\x18\x01 \x03(\v2\x10.lkactor.v1.LockR\x05locks\x12\x1f\n" +
 	"\vnext_cursor\x18\x02 \x01(\tR\n" +

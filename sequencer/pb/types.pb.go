@@ -1146,8 +1146,12 @@ type Lock struct {
 	// one, and 0 pauses the pool (N16).
 	Size *uint32 `protobuf:"varint,9,opt,name=size,proto3,oneof" json:"size,omitempty"`
 	// If size is set: the user who stored it, and the time since then.
-	ResizedBy     string               `protobuf:"bytes,10,opt,name=resized_by,json=resizedBy,proto3" json:"resized_by,omitempty"`
-	ResizedAgo    *durationpb.Duration `protobuf:"bytes,11,opt,name=resized_ago,json=resizedAgo,proto3" json:"resized_ago,omitempty"`
+	ResizedBy  string               `protobuf:"bytes,10,opt,name=resized_by,json=resizedBy,proto3" json:"resized_by,omitempty"`
+	ResizedAgo *durationpb.Duration `protobuf:"bytes,11,opt,name=resized_ago,json=resizedAgo,proto3" json:"resized_ago,omitempty"`
+	// If the lock has stored values (N12), including the records of once and latest: how much they
+	// count against a stored_bytes quota, and whose quota that is.
+	StoredBytes   uint32 `protobuf:"varint,12,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"`
+	StoredBy      string `protobuf:"bytes,13,opt,name=stored_by,json=storedBy,proto3" json:"stored_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1257,6 +1261,20 @@ func (x *Lock) GetResizedAgo() *durationpb.Duration {
 		return x.ResizedAgo
 	}
 	return nil
+}
+
+func (x *Lock) GetStoredBytes() uint32 {
+	if x != nil {
+		return x.StoredBytes
+	}
+	return 0
+}
+
+func (x *Lock) GetStoredBy() string {
+	if x != nil {
+		return x.StoredBy
+	}
+	return ""
 }
 
 // Interval is a lease or a wait in the queue that has ended.
@@ -2136,7 +2154,7 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\aMinHold\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x03R\x05token\x127\n" +
 	"\tremaining\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\tremaining\x121\n" +
-	"\asession\x18\x03 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\"\x9e\x03\n" +
+	"\asession\x18\x03 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\"\xde\x03\n" +
 	"\x04Lock\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12,\n" +
 	"\aholders\x18\x02 \x03(\v2\x12.lkactor.v1.HolderR\aholders\x12!\n" +
@@ -2152,7 +2170,9 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"resized_by\x18\n" +
 	" \x01(\tR\tresizedBy\x12:\n" +
 	"\vresized_ago\x18\v \x01(\v2\x19.google.protobuf.DurationR\n" +
-	"resizedAgoB\a\n" +
+	"resizedAgo\x12!\n" +
+	"\fstored_bytes\x18\f \x01(\rR\vstoredBytes\x12\x1b\n" +
+	"\tstored_by\x18\r \x01(\tR\bstoredByB\a\n" +
 	"\x05_size\"\xe6\x02\n" +
 	"\bInterval\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\x12\x14\n" +

@@ -164,10 +164,13 @@ func (v *view) listLocks(req *pb.ListLocksRequest) *pb.Response {
 	resp := &pb.ListLocksResponse{Revision: v.revision()}
 	page := wire.Page[*pb.Lock]{MaxItems: req.GetPageSize()}
 	names := v.state.Locks
-	if req.GetSized() {
+	switch {
+	case req.GetSized():
 		names = v.state.SizedLocks
-	} else if req.GetContended() {
+	case req.GetContended():
 		names = v.state.ContendedLocks
+	case req.GetStored():
+		names = v.state.StoredLocks
 	}
 	for _, prefix := range access.Visible(v.user, req.GetPrefix()) {
 		for name := range names(max(prefix, req.GetCursor())) {
@@ -196,7 +199,8 @@ func (v *view) listLocks(req *pb.ListLocksRequest) *pb.Response {
 // query, which the caller must count against the page.
 func (v *view) lockMatches(req *pb.ListLocksRequest, name string) bool {
 	l := v.state.Lock(name)
-	if !strings.Contains(name, req.GetContains()) || req.GetContended() && l.Waiters == 0 {
+	inState := (!req.GetContended() || l.Waiters > 0) && (!req.GetStored() || l.Values > 0)
+	if !inState || !strings.Contains(name, req.GetContains()) {
 		v.cost += wire.ExaminedItemBytes
 		return false
 	}

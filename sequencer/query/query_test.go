@@ -108,3 +108,27 @@ func TestReadPaysOnlyIfItAsksAnActor(t *testing.T) {
 		}
 	}
 }
+
+func TestS_StoredLocksCostTheSameAmongManyOthers(t *testing.T) {
+	f := machinetest.NewFleet(t)
+	for i := range 2 * wire.MaxPageItems {
+		f.Acquire("busy", fmt.Sprint("team/held/", i))
+	}
+	for _, lock := range []string{"secret", "team/a", "team/b", "team/z"} {
+		f.Acquire("writer", lock)
+		f.Write(lock, 1)
+	}
+	f.Close("writer")
+
+	list := func(cursor string) *pb.ListLocksResponse {
+		req := &pb.ListLocksRequest{Stored: true, PageSize: 2, Cursor: cursor}
+		resp, cost := Answer(f.Reader(), &pb.Request{Op: &pb.Request_ListLocks{ListLocks: req}}, f.Now(), teamViewer)
+		if cost != 0 {
+			t.Errorf("the page costs %d, although it needs to examine only idle locks that it returns", cost)
+		}
+		return resp.GetListLocks()
+	}
+	first := list("")
+	machinetest.WantLines(t, first.Locks, (*pb.Lock).GetName, "team/a", "team/b")
+	machinetest.WantLines(t, list(first.NextCursor).Locks, (*pb.Lock).GetName, "team/z")
+}

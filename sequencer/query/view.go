@@ -151,6 +151,7 @@ func (v *view) tracedLock(l machine.LockInfo, query lockactor.Describe) (*pb.Loc
 }
 
 func (v *view) describedLock(l machine.LockInfo, d *lockactor.Description) *pb.Lock {
+	storedBytes, storedBy := v.state.Stored(l.Name)
 	out := &pb.Lock{
 		Name:        l.Name,
 		Holders:     v.Holders(d.Holders),
@@ -161,6 +162,8 @@ func (v *view) describedLock(l machine.LockInfo, d *lockactor.Description) *pb.L
 		LastToken:   int64(l.LastToken),
 		Limit:       l.Limit,
 		Size:        wire.Size(l.Size),
+		StoredBytes: uint32(storedBytes),
+		StoredBy:    storedBy,
 	}
 	if l.Size != nil {
 		out.ResizedBy = l.Size.User

@@ -223,6 +223,7 @@ func (g *liveGen) inspect(c *client) {
 			Prefix:    choose(g, "", "L", "L1"),
 			Contended: g.percent(30),
 			Sized:     g.percent(2 * g.p.resizes),
+			Stored:    g.percent(30),
 			PageSize:  pageSize,
 		},
 		&pb.ListSessionsRequest{Prefix: choose(g, "", "a", "a/", "b"), PageSize: pageSize})

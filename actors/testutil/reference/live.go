@@ -35,6 +35,7 @@ type Live struct {
 	minHolds []*claim      // ended leases that still block their lock (N10)
 	records  map[string]record
 	values   map[lockKey]string
+	payers   map[string]string // the user who is charged for each lock's values (N14)
 	sizes    map[string]storedSize
 	limits   map[string]uint32 // those that the locks remember (N16)
 	floor    int64
@@ -102,6 +103,7 @@ func NewLive() *Live {
 		Reached: map[string]int{},
 		records: map[string]record{},
 		values:  map[lockKey]string{},
+		payers:  map[string]string{},
 		sizes:   map[string]storedSize{},
 		limits:  map[string]uint32{},
 	}

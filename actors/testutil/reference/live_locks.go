@@ -132,11 +132,12 @@ func (m *Live) fence(lock string, token int64) *pb.Response {
 	return nil
 }
 
-func (m *Live) write(req *pb.WriteRequest) *pb.Response {
+func (m *Live) write(user string, req *pb.WriteRequest) *pb.Response {
 	if rejection := m.fence(req.Lock, req.Token); rejection != nil {
 		return rejection
 	}
 	m.values[lockKey{req.Lock, req.Key}] = req.Value
+	m.payers[req.Lock] = user
 	return &pb.Response{Result: &pb.Response_Write{Write: &pb.WriteResponse{}}}
 }
 
@@ -155,6 +156,17 @@ func (m *Live) read(req *pb.ReadRequest) *pb.Response {
 		resp.Value = &value
 	}
 	return &pb.Response{Result: &pb.Response_Read{Read: resp}}
+}
+
+// storedBytes returns how much the values of a lock count against a quota.
+func (m *Live) storedBytes(lock string) (bytes int) {
+	const overhead = 256
+	for k, value := range m.values {
+		if k.lock == lock {
+			bytes += len(lock) + len(k.key) + len(value) + overhead
+		}
+	}
+	return bytes
 }
 
 // inUse reports whether lock has a holder, waiter or minimum hold.

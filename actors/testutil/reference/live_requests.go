@@ -49,9 +49,9 @@ func (m *Live) dispatch(cmd *pb.Command) *pb.Response {
 	case *pb.Request_Resize:
 		return m.resize(cmd.User, op.Resize)
 	case *pb.Request_MarkDone:
-		return m.markDone(op.MarkDone)
+		return m.markDone(cmd.User, op.MarkDone)
 	case *pb.Request_Write:
-		return m.write(op.Write)
+		return m.write(cmd.User, op.Write)
 	case *pb.Request_Delete:
 		return m.delete(op.Delete)
 	case *pb.Request_Read:

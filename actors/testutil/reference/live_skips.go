@@ -47,7 +47,15 @@ func (m *Live) recordVersion(c *claim) {
 		return
 	}
 	m.note("N13 grant lowers a rewritten record", c.latest < m.recordedVersion(c.lock))
-	m.values[lockKey{c.lock, LatestKey}] = strconv.FormatInt(c.latest, 10)
+	m.storeRecord(c.session.info.User, lockKey{c.lock, LatestKey}, strconv.FormatInt(c.latest, 10))
+}
+
+// storeRecord stores a record, and charges the user if the lock stores nothing yet (N14).
+func (m *Live) storeRecord(user string, key lockKey, value string) {
+	if m.storedBytes(key.lock) == 0 {
+		m.payers[key.lock] = user
+	}
+	m.values[key] = value
 }
 
 // isOutdated reports whether the lock of c has queued or recorded a higher version (N13).
@@ -102,7 +110,7 @@ func (m *Live) doneValues(lock string) []string {
 }
 
 // markDone records a value, and withdraws the requests for it (N14).
-func (m *Live) markDone(req *pb.MarkDoneRequest) *pb.Response {
+func (m *Live) markDone(user string, req *pb.MarkDoneRequest) *pb.Response {
 	values := m.doneValues(req.Lock)
 	recorded := slices.Contains(values, req.Once)
 	if req.Token > m.record(req.Lock).counter {
@@ -118,7 +126,7 @@ func (m *Live) markDone(req *pb.MarkDoneRequest) *pb.Response {
 		values = append(values, req.Once)
 		m.note("N14 oldest value is dropped", len(values) > maxDoneValues)
 		values = values[max(0, len(values)-maxDoneValues):]
-		m.values[lockKey{req.Lock, OnceKey}] = strings.Join(values, "\n")
+		m.storeRecord(user, lockKey{req.Lock, OnceKey}, strings.Join(values, "\n"))
 	}
 
 	done := filter(onLock(m.queue, req.Lock), func(c *claim) bool { return c.once == req.Once })

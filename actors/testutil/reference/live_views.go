@@ -50,6 +50,9 @@ func (m *Live) listLocks(req *pb.ListLocksRequest) *pb.Response {
 		contended := len(onLock(m.queue, name)) > 0
 		matches := strings.HasPrefix(name, req.Prefix) && (contended || !req.Contended)
 		listed := m.size(name) != nil || m.inUse(name) && !req.Sized
+		if req.Stored {
+			listed = m.storedBytes(name) > 0 && (m.size(name) != nil || !req.Sized)
+		}
 		if matches && listed {
 			resp.Locks = append(resp.Locks, m.describeLock(name, maxSummary))
 		}
@@ -149,6 +152,10 @@ func (m *Live) describeLock(name string, limit int) *pb.Lock {
 		HolderCount: uint32(len(holders)),
 		WaiterCount: uint32(len(waiters)),
 		Limit:       m.limits[name],
+	}
+	if bytes := m.storedBytes(name); bytes > 0 {
+		lock.StoredBytes = uint32(bytes)
+		lock.StoredBy = m.payers[name]
 	}
 	if size, ok := m.sizes[name]; ok {
 		lock.Size = &size.slots

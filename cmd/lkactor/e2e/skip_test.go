@@ -143,6 +143,30 @@ func TestRunChecksItsQuotaBeforeTheCommand(t *testing.T) {
 	sh.run("lkactor run --lock a --once v -- echo ran", 0, "^ran")
 }
 
+func TestRunbookClearsDatedLocks(t *testing.T) {
+	t.Parallel()
+	sh := newShell(t)
+	sh.env = append(sh.env, "LKACTOR_AUTH_FILE=auth.yaml", "LKACTOR_API_KEY_FILE=key")
+	sh.run("lkactor key create etl --role user:exports/ >key; echo '    quota: {stored_bytes: 1000}' >>auth.yaml", 0, "")
+	sh.serve("--memory")
+	for _, lock := range []string{"2025-12-30", `"2025-12-31 o'clock"`, "2026-01-01"} {
+		sh.run("lkactor run --once done --lock exports/"+lock+" -- true", 0, "")
+	}
+	const next = "lkactor run --once done --lock exports/2026-01-02 -- echo ran"
+	sh.run(next, 69, "stored_bytes.*'lkactor locks --stored'")
+	sh.run("lkactor locks --stored", 0, `^LOCK +BYTES +USER\nexports/2025-12-30 +290 +etl\n.*\n.*\n$`)
+	sh.run("lkactor locks --stored --contains 01-01 --json | jq .storedBytes", 0, `^290\n$`)
+	sh.run("lkactor locks --stored --contended", 64, "cannot be combined")
+	sh.run("lkactor locks --stored --host a", 64, "cannot be combined")
+
+	blocks := parseBlocks(readDocument(t, "docs/guides/runbook.md"))
+	pipeline := blocks[blockWith(t, blocks, "once clear")].script
+	sh.run(pipeline, 0, `^(Removed 1 value from .*2025.*\n){2}$`)
+	sh.run(pipeline, 0, "^$")
+	sh.run("lkactor locks --stored", 0, `^LOCK.*\nexports/2026-01-01 .*\n$`)
+	sh.run(next, 0, "^ran")
+}
+
 // Fifty processes compete, and the leader is killed while the first of them are being served.
 func TestSkippingAcrossLeaderChange(t *testing.T) {
 	const jobs = 50

@@ -115,6 +115,7 @@ type LockServiceClient interface {
 	// GetSession describes a session.
 	GetSession(context.Context, *pb.GetSessionRequest) (*pb.GetSessionResponse, error)
 	// ListLocks returns the locks that have a holder, waiter, minimum hold or size, in name order.
+	// With the filter "stored", it returns the locks that have stored values instead.
 	ListLocks(context.Context, *pb.ListLocksRequest) (*pb.ListLocksResponse, error)
 	// ListSessions returns the open sessions, ordered by name and then by age. A user without a role
 	// on the empty prefix gets only their own.
@@ -530,6 +531,7 @@ type LockServiceHandler interface {
 	// GetSession describes a session.
 	GetSession(context.Context, *pb.GetSessionRequest) (*pb.GetSessionResponse, error)
 	// ListLocks returns the locks that have a holder, waiter, minimum hold or size, in name order.
+	// With the filter "stored", it returns the locks that have stored values instead.
 	ListLocks(context.Context, *pb.ListLocksRequest) (*pb.ListLocksResponse, error)
 	// ListSessions returns the open sessions, ordered by name and then by age. A user without a role
 	// on the empty prefix gets only their own.

@@ -193,3 +193,46 @@ tests:
           - exp_annotations:
               summary: "Pools have been paused for an hour. Run 'lkactor pool list' to see who paused them."
               runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#poolispaused
+  - name: one user's records pass 80 % of the quota, and the leader changes
+    interval: 1m
+    input_series:
+      - {series: 'lkactor_quota_used{instance="a", user="etl", limit="stored_bytes"}', values: 79x59 81x29 stale}
+      - {series: 'lkactor_quota_max{instance="a", user="etl", limit="stored_bytes"}', values: 100x89 stale}
+      - {series: 'lkactor_quota_used{instance="b", user="etl", limit="stored_bytes"}', values: _x90 81x40}
+      - {series: 'lkactor_quota_max{instance="b", user="etl", limit="stored_bytes"}', values: _x90 100x40}
+      - {series: 'lkactor_quota_used{instance="a", user="web", limit="stored_bytes"}', values: 80x130}
+      - {series: 'lkactor_quota_max{instance="a", user="web", limit="stored_bytes"}', values: 100x130}
+      - {series: 'lkactor_quota_used{instance="a", user="web", limit="sessions"}', values: 90x130}
+      - {series: 'lkactor_quota_max{instance="a", user="web", limit="sessions"}', values: 100x130}
+    alert_rule_test:
+      - {alertname: StoreQuotaNearlyFull, eval_time: 119m}
+      - alertname: StoreQuotaNearlyFull
+        eval_time: 120m
+        exp_alerts:
+          - exp_labels: {user: etl, limit: stored_bytes}
+            exp_annotations:
+              summary: "User 'etl' uses 81% of its stored_bytes quota. Run 'lkactor locks --stored'."
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#storequotanearlyfull
+      - {alertname: JobQuotaFull, eval_time: 120m}
+  - name: a burst fills a quota briefly, and then two quotas stay full while jobs come and go
+    interval: 1m
+    input_series:
+      - {series: 'lkactor_quota_used{instance="a", user="etl", limit="sessions"}', values: 2000x7 100 2000 1992 2000x10}
+      - {series: 'lkactor_quota_max{instance="a", user="etl", limit="sessions"}', values: 2000x20}
+      - {series: 'lkactor_quota_used{instance="a", user="web", limit="leases"}', values: 0x8 9700x11}
+      - {series: 'lkactor_quota_max{instance="a", user="web", limit="leases"}', values: 10000x20}
+      - {series: 'lkactor_quota_used{instance="a", user="web", limit="stored_bytes"}', values: 100x20}
+      - {series: 'lkactor_quota_max{instance="a", user="web", limit="stored_bytes"}', values: 100x20}
+    alert_rule_test:
+      - {alertname: JobQuotaFull, eval_time: 18m}
+      - alertname: JobQuotaFull
+        eval_time: 19m
+        exp_alerts:
+          - exp_labels: {user: etl, limit: sessions}
+            exp_annotations:
+              summary: "The sessions quota of user 'etl' is full, so its new jobs wait. Run 'lkactor why'."
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#jobquotafull
+          - exp_labels: {user: web, limit: leases}
+            exp_annotations:
+              summary: "The leases quota of user 'web' is full, so its new jobs wait. Run 'lkactor why'."
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#jobquotafull

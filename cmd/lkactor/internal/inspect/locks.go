@@ -27,16 +27,33 @@ waiter has asked for several locks. FOR then includes its time in other queues.
 To stop a holder, pass its TOKEN to 'lkactor revoke --token'.
 
 A pool that an admin has resized or paused begins with a row that says so, and
-is listed even if no job uses it. See 'lkactor pool'.`,
+is listed even if no job uses it. See 'lkactor pool'.
+
+With --stored, list the locks that have stored values instead, even if no job
+uses them. BYTES count against the stored_bytes quota of USER. The records of
+--once and --latest are stored values too. If a lock will never be used again,
+remove them with 'lkactor once clear' and 'lkactor latest reset'.`,
 		Example: `  lkactor locks exports/
-  lkactor locks --contended --json | jq -r .name`,
+  lkactor locks --contended --json | jq -r .name
+  lkactor locks --stored --json exports/2025- | jq -r '.name | @sh' |
+    xargs -r -n 1 -P 8 lkactor once clear`,
 		Args: cobra.MaximumNArgs(1),
 	}
 	contended := cmd.Flags().Bool("contended", false, "list only the locks that have waiters")
 	contains := cmd.Flags().String("contains", "", "list only the locks whose name contains `TEXT`")
 	host := cmd.Flags().String("host", "", "list only the locks held or awaited on `HOST`")
+	stored := cmd.Flags().Bool("stored", false, "list the locks that have stored values")
 	out := cli.NewReporter(cmd)
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		if *stored && (*contended || *host != "") {
+			return cli.Exitf(cli.ExitUsage, "--stored cannot be combined with --contended or --host")
+		}
+		return nil
+	}
 	return cli.ClientCommand(cmd, func(ctx context.Context, c *client.Client, args []string) error {
+		if *stored {
+			return printStored(ctx, c, out, cli.PrefixArgument(args), *contains)
+		}
 		locks, err := cli.ListLocks(ctx, c, cli.PrefixArgument(args), *contended)
 		if err != nil {
 			return err
@@ -55,6 +72,26 @@ is listed even if no job uses it. See 'lkactor pool'.`,
 			Optional: []string{"VERSION", "VALUE", "SET", "PURPOSE"},
 		}.Print(out, locks)
 	})
+}
+
+// printStored lists the locks that have stored values, start with prefix and contain text.
+func printStored(ctx context.Context, c *client.Client, out *cli.Reporter, prefix, text string) error {
+	var locks []*pb.Lock
+	for lock, err := range c.StoredLocks(ctx, prefix) {
+		if err != nil {
+			return err
+		}
+		if strings.Contains(lock.Name, text) {
+			locks = append(locks, lock)
+		}
+	}
+	return cli.Table[*pb.Lock]{
+		Header: []string{"LOCK", "BYTES", "USER"},
+		Rows: func(lock *pb.Lock) [][]string {
+			return [][]string{{escape.Terminal(lock.Name), fmt.Sprint(lock.StoredBytes), cli.Cell(lock.StoredBy)}}
+		},
+		Empty: "No locks with stored values found.",
+	}.Print(out, locks)
 }
 
 // usedOnHost reports whether a holder, a waiter or the minimum hold of lock is from the given host.
