@@ -1,5 +1,5 @@
 // Package plain is the part of the engine that defines the [Operation] and [Result] of a plain log.
-// That is a list of operations that "lkactor replay" runs. The operations bring their own
+// A plain log is a list of operations that "lkactor replay" runs. The operations bring their own
 // timestamps, in seconds, and their clients are only names, without sessions. The package is
 // plumbing, with no compatibility promise.
 //

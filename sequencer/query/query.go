@@ -1,7 +1,7 @@
 // Package query is the part of the engine that answers read-only requests about its current state.
-// They ask for locks, sessions, the chains of sessions that wait for each other, and the blockers
-// at the ends of those chains. It hides what the user may not see, and bounds the work of each
-// request. The package is plumbing, with no compatibility promise.
+// The requests ask for locks, sessions, the chains of sessions that wait for each other, and the
+// blockers at the ends of those chains. The package hides what the user may not see, and bounds the
+// work of each request. It is plumbing, with no compatibility promise.
 //
 // It reads the state through a [machine.Reader], so a query cannot affect the result of a command.
 package query

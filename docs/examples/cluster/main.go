@@ -35,11 +35,11 @@ var (
 	self  = flag.String("node", "a", "name of this node")
 	nodes = flag.String("nodes", "a=localhost:7421,b=localhost:7422,c=localhost:7423",
 		"all nodes; each also uses PORT+10 and PORT+20")
-	data    = flag.String("data", filepath.Join(os.TempDir(), "lkactor-cluster"), "parent of the data directories")
-	certs   = flag.String("certs", "", "this node's folder from 'lkactor cluster init'; required beyond loopback")
-	useEtcd = flag.String("etcd", "", "comma-separated addresses of an etcd, through which the nodes find each other")
-	jobs    = flag.Int("jobs", 100, "number of jobs that this node submits")
-	running = flag.Uint("running", 8, "number of jobs that run at once, on all nodes together")
+	data     = flag.String("data", filepath.Join(os.TempDir(), "lkactor-cluster"), "parent of the data directories")
+	certs    = flag.String("certs", "", "this node's folder from 'lkactor cluster init'; required beyond loopback")
+	etcdList = flag.String("etcd", "", "comma-separated etcd endpoints, through which the nodes find each other")
+	jobs     = flag.Int("jobs", 100, "number of jobs that this node submits")
+	running  = flag.Uint("running", 8, "number of jobs that run at once, on all nodes together")
 )
 
 // A node is one process of the scheduler.
@@ -123,12 +123,28 @@ func start() (n *node, err error) {
 // newProvider returns the provider that tells Proto.Actor which nodes are alive. It decides where
 // grains run, and has no effect on locks.
 func newProvider(healthPort int, healthAddresses []string) (cluster.ClusterProvider, error) {
-	if *useEtcd == "" {
+	if *etcdList == "" {
 		// This provider needs no other program, but drops a node that misses one health check.
 		return automanaged.NewWithConfig(time.Second, healthPort, healthAddresses...), nil
 	}
-	config := clientv3.Config{Endpoints: strings.Split(*useEtcd, ","), DialTimeout: 5 * time.Second}
+	config := clientv3.Config{Endpoints: strings.Split(*etcdList, ",")}
+	if err := checkEtcd(config); err != nil {
+		return nil, fmt.Errorf("cannot reach etcd at %s: %w", *etcdList, err)
+	}
 	return etcd.NewWithConfig("/protoactor", config)
+}
+
+// checkEtcd returns an error unless etcd responds. The provider would wait silently and forever.
+func checkEtcd(config clientv3.Config) error {
+	c, err := clientv3.New(config)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	defer cancel()
+	_, err = c.MemberList(ctx)
+	return err
 }
 
 // run schedules jobs until a signal arrives or the engine fails, and then stops the node.

@@ -5,6 +5,8 @@ package main
 import (
 	"fmt"
 	"maps"
+	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"syscall"
@@ -19,6 +21,15 @@ import (
 func TestSchedulerSurvivesLossOfLeader(t *testing.T) {
 	t.Run("automanaged", func(t *testing.T) { testLossOfLeader(t, false) })
 	t.Run("etcd", func(t *testing.T) { testLossOfLeader(t, true) })
+}
+
+func TestNodeReportsUnreachableEtcd(t *testing.T) {
+	t.Parallel()
+	node := exec.CommandContext(t.Context(), os.Args[0], "-data", t.TempDir(), "-etcd", "127.0.0.1:1")
+	node.Env = append(os.Environ(), roleVariable+"=127.0.0.1:0")
+	if out, _ := node.CombinedOutput(); !strings.Contains(string(out), "cannot reach etcd at 127.0.0.1:1") {
+		t.Errorf("the node printed:\n%s", out)
+	}
 }
 
 func testLossOfLeader(t *testing.T, withEtcd bool) {
