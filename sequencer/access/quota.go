@@ -122,8 +122,8 @@ func QuotaFullError(name string, value int) *pb.Error {
 func StoreFullError(value int) *pb.Error {
 	err := LimitError("stored_bytes", value)
 	err.Message += ", which also counts the records of once and latest; " +
-		"run 'lkactor locks --stored' and clear the locks that are no longer used with 'lkactor once clear', or " +
-		howToRaise(err.Field)
+		"run 'lkactor locks --stored' to find locks that will never be used again, " +
+		"and clear them with 'lkactor once clear' and 'lkactor latest reset', or " + howToRaise(err.Field)
 	return err
 }
 

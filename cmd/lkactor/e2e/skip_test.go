@@ -149,7 +149,7 @@ func TestRunbookClearsDatedLocks(t *testing.T) {
 	sh.env = append(sh.env, "LKACTOR_AUTH_FILE=auth.yaml", "LKACTOR_API_KEY_FILE=key")
 	sh.run("lkactor key create etl --role user:exports/ >key; echo '    quota: {stored_bytes: 1000}' >>auth.yaml", 0, "")
 	sh.serve("--memory")
-	for _, lock := range []string{"2025-12-30", `"2025-12-31 o'clock"`, "2026-01-01"} {
+	for _, lock := range []string{"2025-12-30", "\"2025-12-31\no'clock\"", "2026-01-01"} {
 		sh.run("lkactor run --once done --lock exports/"+lock+" -- true", 0, "")
 	}
 	const next = "lkactor run --once done --lock exports/2026-01-02 -- echo ran"

@@ -35,8 +35,8 @@ uses them. BYTES count against the stored_bytes quota of USER. The records of
 remove them with 'lkactor once clear' and 'lkactor latest reset'.`,
 		Example: `  lkactor locks exports/
   lkactor locks --contended --json | jq -r .name
-  lkactor locks --stored --json exports/2025- | jq -r '.name | @sh' |
-    xargs -r -n 1 -P 8 lkactor once clear`,
+  lkactor locks --stored --json exports/2025- | jq -j '.name + "\u0000"' |
+    xargs -0 -r -n 1 -P 8 lkactor once clear --`,
 		Args: cobra.MaximumNArgs(1),
 	}
 	contended := cmd.Flags().Bool("contended", false, "list only the locks that have waiters")
