@@ -142,22 +142,6 @@ func TestJobInTheProcessTellsAnOutageFromABusyLock(t *testing.T) {
 	})
 }
 
-func TestJobsBehindAStuckLockReachTheServiceOnceTheBacklogIsOver(t *testing.T) {
-	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
-		holder := open(t, c, "holder")
-		busy := acquire(t, holder, "busy")
-		acquire(t, holder, "stuck")
-		await := startBacklog(t, func() *client.Client { return c }, func(int) string { return "busy" })
-		for range 50 {
-			startRun(t.Context(), c, client.Job{Locks: claims("stuck")})
-		}
-		check(t, busy.Release(t.Context()))
-		await(nil)
-		synctest.Wait()
-		wantEqual(t, "sessions", countSessions(t, c), 1+50)
-	})
-}
-
 // Each lock is crowded all the time, because every job that ends is followed by another.
 func TestJobWithTwoCrowdedLocksDoesNotStarveInTheProcess(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {

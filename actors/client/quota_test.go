@@ -14,7 +14,6 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/testutil/logtest"
-	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -340,53 +339,4 @@ func TestEveryJobThatTimesOutAtAQuotaNamesIt(t *testing.T) {
 			wantError(t, <-result, client.ErrLimitExceeded)
 		}
 	})
-}
-
-// Each client stands for a replica. Together, their backlogs for one pool exceed the quota.
-func TestBacklogLeavesRoomForOtherJobs(t *testing.T) {
-	for name, test := range map[string]struct {
-		replicas, jobs, locks int
-		paused                bool
-	}{
-		"wide jobs":     {replicas: 1, jobs: 600, locks: 40},
-		"many replicas": {replicas: 12, jobs: 3600, locks: 1},
-		"a pause":       {replicas: 3, jobs: 2400, locks: 1, paused: true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				outlastDeadLetters(t)
-				engine := startEngineOn(t, newSystem(), actors.Config{Quota: access.UserQuota()})
-				var clients []*client.Client
-				for range test.replicas {
-					clients = append(clients, newClient(t, transportOf(engine).RoundTrip))
-				}
-				if test.paused {
-					_, err := clients[0].SetPoolSize(t.Context(), "pool", 0, true)
-					check(t, err)
-				}
-				locks := claims("pool", client.Limit(8))
-				for i := range test.locks - 1 {
-					locks = append(locks, client.Lock(fmt.Sprint("tables/", i), client.Shared()))
-				}
-				ctx, cancel := context.WithCancel(t.Context())
-				var jobs sync.WaitGroup
-				for i := range test.jobs {
-					jobs.Go(func() {
-						run(ctx, clients[i%test.replicas], locks, func(ctx context.Context, _ *client.Group) error {
-							sleep(ctx, time.Second)
-							return nil
-						})
-					})
-					time.Sleep(time.Millisecond)
-				}
-				time.Sleep(20 * time.Second)
-
-				for _, c := range clients {
-					check(t, <-startRun(ctx, c, client.Job{Locks: claims("free"), Wait: time.Second}))
-				}
-				cancel()
-				jobs.Wait()
-			})
-		})
-	}
 }

@@ -75,8 +75,8 @@ func (c *Client) backlogSpec(ctx context.Context, job *Job) backlog.Spec {
 	if len(job.Locks) == 0 {
 		return spec
 	}
-	// The request counts at the lock that the service tries first, where semaphores come last.
-	// Counting it at a semaphore would hold back other jobs even while that has free slots.
+	// The service tries semaphores last. Assuming that the job waits at one would hold back other
+	// jobs even while the semaphore has free slots.
 	spec.First = firstLock(job.Locks)
 
 	needsQueue := false // an option acts on the service's queue

@@ -18,17 +18,29 @@
 //     would save one, but the younger jobs could then fill the quota that the oldest is waiting
 //     for.
 //   - A lock is crowded if it has as many requests as there is unused room. One busy lock thus
-//     takes half of the room, and n of them take 1/(n+1) each. A lock without requests is never
-//     crowded. A fixed share would be either too small for a pool, or too large for thousands of
-//     short queues. A refusal shrinks the room to the requests that the service has accepted, but
-//     not below maxStarting. The jobs for a crowded lock are then held, and no longer fill the
-//     quota ahead of the other jobs.
+//     takes half of the room, and n of them take 1/(n+1) each. A fixed share would be either too
+//     small for a pool, or too large for thousands of short queues.
 //   - Ready jobs start oldest first, except that urgent and nested ones go ahead. At most
 //     maxStarting start concurrently, and fewer after a refusal; see quotaGate.
+//
+// A starting job counts as a request at all its locks, because any of them may turn out to be busy.
+// Afterward it counts only where it is queued.
+//
+// Requests that never move can fill the room, so every lock also has a reserve, within which it is
+// never crowded. Each running job adds one request to the reserves, which its locks share equally,
+// and a lock without requests is never crowded. A free pool thus gets more jobs with every grant,
+// while a stuck or exclusive lock gets only one.
+//
+// A refusal shrinks the room to the requests that the service has accepted, but not below
+// maxStarting, until recoveryTime has passed without another refusal. The jobs for a crowded lock
+// are then held, and no longer fill the quota ahead of the other jobs.
 //
 // Only the requests of older jobs crowd a lock. So a job cannot starve, even if its locks are never
 // all uncrowded at the same time. Those requests would be ahead of it in the service too, so
 // holding it back adds no deadlock.
+//
+// docs/guides/waiting.md says what these rules promise, and actors/client/promises_test.go checks
+// that they keep those promises.
 package backlog
 
 import (
@@ -46,6 +58,12 @@ const (
 	// maxRequests is the room for the requests of waiting jobs in the service. It is about a quarter
 	// of a user's default quota of sessions, because the user's other processes need room too.
 	maxRequests = 512
+	// recoveryTime is how long a refusal shrinks the room. If the quota is too small for all of the
+	// user's processes, each recovery fills it again, so recoveries must be rare.
+	recoveryTime = 5 * time.Minute
+	// wholeRequest is one request in the unit of lockState.reserve. It exceeds the number of locks
+	// that a job can have, so that each of them gets a share.
+	wholeRequest = 1 << 14
 	// logInterval is the least time between two warnings of one kind.
 	logInterval = 10 * time.Minute
 )
@@ -62,12 +80,13 @@ type Backlog struct {
 	// These equal the constants with the same names, except in tests.
 	maxStarting int
 	maxRequests int
-	// room is maxRequests, or less if a quota has been full since the backlog was last empty.
-	room int
+	// room is maxRequests, or less until recoversAt.
+	room       int
+	recoversAt time.Time
 
 	arrivals uint64
 	starting int
-	requests int // the sum over all locks
+	requests int // the jobs that count at any lock
 	ready    *btree.BTreeG[*Job]
 	locks    map[string]*lockState
 	// holding has the locks whose oldest held job is next to become ready, least crowded first.
@@ -85,14 +104,15 @@ type Backlog struct {
 type lockState struct {
 	name     string
 	requests []uint64            // the arrival numbers of the jobs that count here, ascending
+	reserve  int64               // the shares of the running jobs; see wholeRequest
 	ordered  *btree.BTreeG[*Job] // the ordered jobs that the service has not queued yet
 	held     *btree.BTreeG[*Job]
 	// released is a job that has gone from held to ready. The others stay held until it has moved
 	// on, because its request may crowd the lock again.
 	released *Job
-	// ahead is the number of requests that are older than the oldest held job. It is the lock's key
-	// in Backlog.holding, so only refresh may change it.
-	ahead int
+	// crowd is the result of crowdBefore for the oldest held job. It is the lock's key in
+	// Backlog.holding, so only refresh may change it.
+	crowd int
 	busy  Obstacle // the latest report that the lock is busy
 }
 
@@ -141,7 +161,7 @@ func startsBefore(a, b *Job) bool {
 }
 
 func lessCrowded(a, b *lockState) bool {
-	return cmp.Or(cmp.Compare(a.ahead, b.ahead), cmp.Compare(a.name, b.name)) < 0
+	return cmp.Or(cmp.Compare(a.crowd, b.crowd), cmp.Compare(a.name, b.name)) < 0
 }
 
 // requestsBefore returns the number of requests by jobs that are older than j.
@@ -150,10 +170,23 @@ func (l *lockState) requestsBefore(j *Job) int {
 	return n
 }
 
+// crowdBefore is like requestsBefore, but returns 0 if the request of j fits into the reserve.
+func (l *lockState) crowdBefore(j *Job) int {
+	n := l.requestsBefore(j)
+	if int64(n)*wholeRequest < l.reserve {
+		return 0
+	}
+	return n
+}
+
 // Callers of the following methods must hold mu.
 
 // dispatch starts ready jobs, or holds them, until no job can move.
 func (b *Backlog) dispatch() {
+	// This needs no timer, because a crowded lock has requests, whose polls get here.
+	if b.room < b.maxRequests && !time.Now().Before(b.recoversAt) {
+		b.room = b.maxRequests
+	}
 	for {
 		b.releaseHeld()
 		j, ok := b.ready.Min()
@@ -167,12 +200,8 @@ func (b *Backlog) dispatch() {
 			b.start(j)
 		}
 	}
-	if b.ready.Len() > 0 || b.starting > 0 {
-		return
-	}
-	b.quota.lift() // no job is waiting for the quota any more
-	if b.holding.Len() == 0 {
-		b.room = b.maxRequests
+	if b.ready.Len() == 0 && b.starting == 0 {
+		b.quota.lift() // no job is waiting for the quota any more
 	}
 }
 
@@ -184,7 +213,7 @@ func (b *Backlog) hasRoomFor(j *Job) bool {
 func (b *Backlog) releaseHeld() {
 	for {
 		l, ok := b.holding.Min()
-		if !ok || b.isCrowd(l.ahead) {
+		if !ok || b.isCrowd(l.crowd) {
 			return
 		}
 		j, _ := l.held.DeleteMin()
@@ -194,8 +223,8 @@ func (b *Backlog) releaseHeld() {
 	}
 }
 
-// isCrowd reports whether a job must wait if one of its locks has that many older requests.
-func (b *Backlog) isCrowd(ahead int) bool { return ahead > 0 && ahead >= b.room-b.requests }
+// isCrowd reports whether a job must wait if crowdBefore returns n for one of its locks.
+func (b *Backlog) isCrowd(n int) bool { return n > 0 && n >= b.room-b.requests }
 
 // crowdedLock returns the most crowded lock of j, or nil if none is crowded.
 func (b *Backlog) crowdedLock(j *Job) *lockState {
@@ -206,9 +235,9 @@ func (b *Backlog) crowdedLock(j *Job) *lockState {
 		if l == nil {
 			continue
 		}
-		if ahead := l.requestsBefore(j); ahead > most {
+		if n := l.crowdBefore(j); n > most {
 			worst = l
-			most = ahead
+			most = n
 		}
 	}
 	if !b.isCrowd(most) {
@@ -219,7 +248,8 @@ func (b *Backlog) crowdedLock(j *Job) *lockState {
 
 // enqueue adds a job that is in no queue, and forgets its last request.
 func (b *Backlog) enqueue(j *Job) {
-	b.count(j, "")
+	b.count(j, nil)
+	b.setRunning(j, false)
 	j.admitted = make(chan struct{})
 	if !j.spec.Ordered {
 		b.makeReady(j)
@@ -300,7 +330,11 @@ func (b *Backlog) start(j *Job) {
 	if !j.spec.Urgent {
 		j.round = b.quota.admit()
 	}
-	b.count(j, j.spec.First)
+	if len(j.spec.Locks) > 0 {
+		b.count(j, j.spec.Locks)
+	} else {
+		b.countAt(j, j.spec.First)
+	}
 	close(j.admitted)
 }
 
@@ -326,23 +360,54 @@ func (b *Backlog) admitNextOrdered(j *Job) {
 	b.refresh(l)
 }
 
-// count moves the request of j to the named lock, or removes it if the name is empty.
-func (b *Backlog) count(j *Job, name string) {
-	if name == j.countedAt {
+// count moves the request of j to the named locks, or removes it if there are none.
+func (b *Backlog) count(j *Job, names []string) {
+	if slices.Equal(names, j.countedAt) {
 		return
 	}
-	if j.countedAt != "" {
-		l := b.locks[j.countedAt]
+	if len(j.countedAt) > 0 {
+		b.requests--
+	}
+	for _, name := range j.countedAt {
+		l := b.locks[name]
 		i := l.requestsBefore(j)
 		l.requests = slices.Delete(l.requests, i, i+1)
-		b.requests--
 		b.refresh(l)
 	}
-	j.countedAt = name
-	if name != "" {
+	j.countedAt = names
+	if len(names) > 0 {
+		b.requests++
+	}
+	for _, name := range names {
 		l := b.useLock(name)
 		l.requests = slices.Insert(l.requests, l.requestsBefore(j), j.arrival)
-		b.requests++
+		b.refresh(l)
+	}
+}
+
+// countAt is like count for one lock, or for none if the name is empty.
+func (b *Backlog) countAt(j *Job, name string) {
+	if name == "" {
+		b.count(j, nil)
+		return
+	}
+	b.count(j, []string{name})
+}
+
+// setRunning adds the share of j to the reserves of its locks, or removes it.
+func (b *Backlog) setRunning(j *Job, running bool) {
+	if running == j.running {
+		return
+	}
+	j.running = running
+	for _, name := range j.spec.Locks {
+		l := b.useLock(name)
+		share := wholeRequest / int64(len(j.spec.Locks))
+		if running {
+			l.reserve += share
+		} else {
+			l.reserve -= share
+		}
 		b.refresh(l)
 	}
 }
@@ -377,9 +442,9 @@ func (b *Backlog) refresh(l *lockState) {
 		return
 	}
 	if oldest, ok := l.held.Min(); ok {
-		l.ahead = l.requestsBefore(oldest)
+		l.crowd = l.crowdBefore(oldest)
 		b.holding.ReplaceOrInsert(l)
-	} else if len(l.requests) == 0 && l.ordered.Len() == 0 {
+	} else if len(l.requests) == 0 && l.reserve == 0 && l.ordered.Len() == 0 {
 		delete(b.locks, l.name)
 	}
 }

@@ -110,6 +110,7 @@ func TestJobsReportTheirQueueSoonerInASmallRoom(t *testing.T) {
 	f := fleet{Backlog: New()}
 	f.add(1, ownLock)
 	f.room = 30
+	f.recoversAt = time.Now().Add(time.Hour)
 	f.add(10, func(i int) Spec { return ownLock(1 + i) })
 	for i, j := range f.admitted() {
 		if prompt := j.Sending(); prompt != (i == 10) {

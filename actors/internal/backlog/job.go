@@ -22,8 +22,8 @@ var ErrStalled = errors.New("a nested job gives up after a minute in which no jo
 
 // A Spec describes a job.
 type Spec struct {
-	// First is the lock at which the job's request counts until the service says where it waits. It
-	// is empty for a job without locks.
+	// First is the lock at which the job is assumed to be queued until the service says where it
+	// waits. It is empty for a job without locks.
 	First string
 	// Locks are those for which the job may be held back.
 	Locks []string
@@ -67,9 +67,10 @@ type Job struct {
 	admitted   chan struct{} // closed when it starts
 	since      time.Time     // when this attempt began to wait
 	waitedAt   string        // the lock at which this attempt has last waited in the process, if any
-	countedAt  string        // the lock whose requests include the job's, if any
+	countedAt  []string      // the locks whose requests include the job's
 	round      int           // of the quota gate, when the job passed it
 	prompt     bool          // see Sending
+	running    bool          // from Granted until End or the next attempt
 	wasRefused bool
 }
 
@@ -184,10 +185,11 @@ func (j *Job) Sending() (prompt bool) {
 	b := j.backlog
 	b.lock()
 	defer b.unlock()
-	b.count(j, j.spec.First)
+	b.setRunning(j, false)
 	if j.state == starting && j.prompt {
 		return true
 	}
+	b.countAt(j, j.spec.First)
 	j.accept()
 	return false
 }
@@ -198,7 +200,7 @@ func (j *Job) Queued(busy Obstacle) {
 	b := j.backlog
 	b.lock()
 	defer b.unlock()
-	b.count(j, busy.Lock)
+	b.countAt(j, busy.Lock)
 	b.markBusy(busy)
 	j.accept()
 }
@@ -210,11 +212,12 @@ func (j *Job) Granted(until time.Time) {
 	b.lock()
 	defer b.unlock()
 	j.noteProgress()
+	b.setRunning(j, true)
 	if j.spec.Ordered { // jobs with little work keep a lock busy without ever being queued
 		b.markBusy(Obstacle{Lock: j.spec.First, Until: until})
 	}
 	j.accept()
-	b.count(j, "")
+	b.count(j, nil)
 }
 
 // Declined notes that the service had room for the job's request, but has ended it without a grant.
@@ -261,6 +264,7 @@ func (j *Job) requeue(refusal error) bool {
 	b.quota.refused(j.round, refusal, b.endPause)
 	// The lower bound keeps a client that arrives at a full quota from losing its share of a queue.
 	b.room = min(b.room, max(b.requests-b.starting, b.maxStarting))
+	b.recoversAt = time.Now().Add(recoveryTime)
 	b.settle(j)
 	b.enqueue(j)
 	if j.wasRefused {
@@ -290,7 +294,7 @@ func (j *Job) Leave() {
 	}
 	b.settle(j)
 	b.admitNextOrdered(j)
-	b.count(j, "")
+	b.count(j, nil)
 }
 
 // End notes that the job has ended and closed its session, which makes room in the quotas. worked
@@ -302,5 +306,6 @@ func (j *Job) End(worked bool) {
 	if worked {
 		j.noteProgress()
 	}
+	b.setRunning(j, false)
 	b.quota.ended()
 }

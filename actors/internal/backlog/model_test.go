@@ -23,6 +23,7 @@ const (
 	opening         // admitted
 	awaiting        // other jobs are waiting for the response to its request
 	queued          // in the service
+	running
 )
 
 // A modelJob is what a caller knows about its job.
@@ -30,7 +31,7 @@ type modelJob struct {
 	*Job
 	age    int
 	phase  int
-	lock   string // where its request counts
+	locks  []string // where its request counts
 	signal <-chan struct{}
 }
 
@@ -38,13 +39,14 @@ func (j *modelJob) isStarting() bool { return j.phase == opening || j.phase == a
 
 // A model restates the rules by brute force, and checks a backlog against them.
 type model struct {
-	t       *testing.T
-	random  *rand.Rand
-	backlog *Backlog
-	refuses bool // the service has quotas
-	room    int
-	jobs    []*modelJob
-	born    int
+	t         *testing.T
+	random    *rand.Rand
+	backlog   *Backlog
+	refuses   bool // the service has quotas
+	room      int
+	refusedAt time.Time
+	jobs      []*modelJob
+	born      int
 }
 
 // TestRandomSteps lets jobs arrive, time out, start over and be refused in every phase.
@@ -96,11 +98,10 @@ func (m *model) step() {
 		m.jobs = append(m.jobs, j)
 		m.advance(j)
 	case p == 6:
-		time.Sleep(time.Second)
-		synctest.Wait()
+		m.sleep([]time.Duration{time.Second, recoveryTime / 3}[m.random.IntN(2)])
 	case p == 7: // it starts over
-		if j := m.pick(); j.phase == queued {
-			j.lock = ""
+		if j := m.pick(); j.phase >= queued {
+			j.locks = nil
 			j.phase = waiting
 			j.signal = j.join()
 		} else {
@@ -111,17 +112,25 @@ func (m *model) step() {
 		m.leave(j)
 		m.remove(j)
 	case p == 9 && m.refuses:
-		if j := m.pick(); j.phase > waiting && !j.spec.Urgent {
+		if j := m.pick(); j.phase > waiting && j.phase < running && !j.spec.Urgent {
 			accepted := m.count(func(o *modelJob) bool { return o.phase == queued })
 			m.room = min(m.room, max(accepted, m.backlog.maxStarting))
+			m.refusedAt = time.Now()
 			j.Refused(errFull)
-			j.lock = ""
+			j.locks = nil
 			j.phase = waiting
 			j.signal = j.join()
 		}
 	default:
 		m.advance(m.pick())
 	}
+}
+
+// sleep lets time pass. It then locks the backlog, as the poll of a waiting job would.
+func (m *model) sleep(d time.Duration) {
+	time.Sleep(d)
+	synctest.Wait()
+	m.backlog.NumLocks()
 }
 
 // pick returns a random job, preferably one that has been admitted.
@@ -137,10 +146,11 @@ func (m *model) pick() (j *modelJob) {
 func (m *model) leave(j *modelJob) {
 	j.Leave()
 	j.phase = idle
-	j.lock = ""
+	j.locks = nil
 }
 
 func (m *model) remove(j *modelJob) {
+	j.End(false)
 	m.jobs = slices.DeleteFunc(m.jobs, func(other *modelJob) bool { return other == j })
 }
 
@@ -157,16 +167,24 @@ func (m *model) advance(j *modelJob) {
 			j.phase = awaiting
 		} else if j.spec.Ordered {
 			m.t.Fatalf("job %d lets the next one go before the service has queued it", j.age)
+		} else {
+			j.locks = []string{j.spec.First}
+		}
+	case j.phase == running:
+		if m.random.IntN(4) == 0 {
+			m.remove(j)
 		}
 	case m.random.IntN(3) > 0:
+		j.locks = []string{j.locks[0]}
 		if n := len(j.spec.Locks); n > 0 {
-			j.lock = j.spec.Locks[m.random.IntN(n)]
+			j.locks[0] = j.spec.Locks[m.random.IntN(n)]
 		}
 		j.phase = queued
-		j.Queued(Obstacle{Lock: j.lock, Until: time.Now()})
+		j.Queued(Obstacle{Lock: j.locks[0], Until: time.Now()})
 	default:
 		j.Granted(time.Now())
-		m.remove(j)
+		j.phase = running
+		j.locks = nil
 	}
 }
 
@@ -181,10 +199,16 @@ func (m *model) count(f func(*modelJob) bool) (n int) {
 
 // isBlocked reports whether j must wait for older jobs.
 func (m *model) isBlocked(j *modelJob) bool {
-	room := m.room - m.count(func(o *modelJob) bool { return o.lock != "" })
+	room := m.room - m.count(func(o *modelJob) bool { return o.locks != nil })
 	return slices.ContainsFunc(j.spec.Locks, func(lock string) bool {
-		ahead := m.count(func(o *modelJob) bool { return o.lock == lock && o.age < j.age })
-		return ahead >= max(room, 1)
+		ahead := m.count(func(o *modelJob) bool { return slices.Contains(o.locks, lock) && o.age < j.age })
+		reserve := 0 // in sixths, because a job has up to three locks
+		for _, o := range m.jobs {
+			if o.phase == running && slices.Contains(o.spec.Locks, lock) {
+				reserve += 6 / len(o.spec.Locks)
+			}
+		}
+		return ahead >= max(room, 1) && 6*ahead >= reserve
 	})
 }
 
@@ -201,7 +225,7 @@ func (m *model) isBehind(j *modelJob) bool {
 // others have a reason to wait.
 func (m *model) check() {
 	defer inspect(m.backlog)()
-	if m.count(func(j *modelJob) bool { return j.phase == waiting || j.isStarting() }) == 0 {
+	if time.Since(m.refusedAt) >= recoveryTime {
 		m.room = m.backlog.maxRequests
 	}
 	if m.backlog.room != m.room {
@@ -219,7 +243,10 @@ func (m *model) check() {
 	}
 	for _, j := range admitted {
 		j.phase = opening
-		j.lock = j.spec.First
+		j.locks = j.spec.Locks
+		if j.locks == nil {
+			j.locks = []string{j.spec.First}
+		}
 	}
 
 	starting := m.count((*modelJob).isStarting)
@@ -261,8 +288,7 @@ func (m *model) drain() {
 		if i := slices.IndexFunc(m.jobs, func(j *modelJob) bool { return j.phase != waiting }); i >= 0 {
 			m.advance(m.jobs[i])
 		} else {
-			time.Sleep(maxPause)
-			synctest.Wait()
+			m.sleep(maxPause)
 		}
 		m.check()
 	}
