@@ -22,7 +22,7 @@ func longHistory(ctx context.Context, binary string, length time.Duration) (*rep
 		Setup: fmt.Sprintf("%d jobs run at any time, for %.0f hours. The times are the CPU seconds of `explain DIR`.",
 			fleetSize, length.Hours()),
 		Columns: []string{
-			"Jobs", "Started", "MB", "`--at`", "`--at --lock`", "`--lock`", "`--client`", "`--problems`",
+			"Jobs", "Started", "MB", "`--at`", "`--at --lock`", "`--lock`", "`--session`", "`--problems`",
 		},
 	}
 	for _, short := range []bool{false, true} {
@@ -60,7 +60,7 @@ func measureHistory(ctx context.Context, binary string, short bool, length time.
 		{[]string{"--at", at}, "held by"},
 		{[]string{"--at", at, "--lock", lockName(slot)}, lockName(slot)},
 		{[]string{"--lock", lockName(slot)}, "granted to"},
-		{[]string{"--client", jobName(slot)}, "granted to"},
+		{[]string{"--session", jobName(slot)}, "granted to"},
 		{[]string{"--problems"}, problems},
 	} {
 		cmd := exec.CommandContext(ctx, binary, append([]string{"explain", dir}, question.args...)...)

@@ -39,7 +39,7 @@ func TestExplainThroughAnyOneMember(t *testing.T) {
 	c.run("lkactor explain --lock db --at "+busy, 0, `held by "upgrade"`) // c has no quorum
 	c.startMembers("lkactor", "a", "b")
 	c.awaitHealthy()
-	c.await("lkactor explain c --client export", `"export" on \S+ lost x`)
+	c.await("lkactor explain c --session export", `"export" on \S+ lost x`)
 	c.run("rm c/history/history-*", 0, "")
 	c.await("lkactor run --lock later -- true; lkactor explain c --lock later", "granted")
 	c.run("lkactor explain c --lock db --at "+busy, 1, "is before the history")
@@ -50,8 +50,8 @@ func TestExplainThroughAnyOneMember(t *testing.T) {
 		for flags, want := range map[string]string{
 			"--lock db --at " + busy: upgrade + `.*\n  1\. "report"`,
 			"--problems":             `token 1 of "upgrade" was revoked by "ops"(?s:.*)waiting time:\n  db: `,
-			"--client backup":        `acquire by "backup" rejected: ` + upgrade,
-			"--client export":        `cause: +the service was unavailable(?s:.*)leader change: .* a new leader`,
+			"--session backup":       `acquire by "backup" rejected: ` + upgrade,
+			"--session export":       `cause: +the service was unavailable(?s:.*)leader change: .* a new leader`,
 		} {
 			c.run(explain+" "+flags, 0, want)
 			c.run(explain+" "+flags+" >remote; lkactor explain a "+flags+" | diff - remote", 0, "")

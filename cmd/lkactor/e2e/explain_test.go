@@ -83,7 +83,7 @@ func TestExplainFindsAnOldPauseThroughTheService(t *testing.T) {
 	sh.run("lkactor explain --critical-path etl --server "+address+" | tail -n 1 >next; cat next; unset LKACTOR_SERVER; . ./next",
 		0, `(?s)--server .* --lock P .*paused by user "ops"`)
 	sh.run("lkactor explain --at 1h", 0, `P:\n  paused by user "ops" at `)
-	sh.run("lkactor explain --client etl", 0, `queued at position 1 \(shared\); paused by user "ops"`)
+	sh.run("lkactor explain --session etl", 0, `queued at position 1 \(shared\); paused by user "ops"`)
 	sh.run("lkactor explain --problems", 0, `10s of that during the pause that began at .*by user "ops"`)
 }
 
@@ -104,7 +104,7 @@ func TestViewerInvestigatesWithoutTheDisk(t *testing.T) {
 	const explain = "lkactor explain --api-key-file eve "
 	sh.await(explain+"--problems", `token 1 of "upgrade" was revoked by "ops"(?s:.*)waiting time:\n  db: `)
 	sh.run(explain+"--lock db --at now", 0, upgrade)
-	sh.run(explain+"--client backup", 0, `acquire by "backup" rejected: `+upgrade)
+	sh.run(explain+"--session backup", 0, `acquire by "backup" rejected: `+upgrade)
 	soon := time.Now().Add(30 * time.Minute).Format(time.RFC3339)
 	sh.run(explain+"--lock db --at "+soon, 1, "is after the history")
 }
@@ -120,13 +120,13 @@ func TestTeamInvestigatesOnlyItsOwnLocks(t *testing.T) {
 	sh.run("lkactor acquire --lock db --name upgrade --ttl 1h; lkactor revoke db --force --token 1", 0, "")
 
 	const explain = "lkactor explain --api-key-file team "
-	for _, flags := range []string{"", "--problems", "--lock db", "--client upgrade", "--json", "--format html"} {
+	for _, flags := range []string{"", "--problems", "--lock db", "--session upgrade", "--json", "--format html"} {
 		output := sh.await(explain+flags, `(?s).*token 1 of \S*upgrade\S* was revoked by.*`)
 		if strings.Contains(output, "secret") {
 			t.Errorf("explain %s shows another team's lock:\n%s", flags, output)
 		}
 	}
-	sh.run(explain+"--client secret", 0, "no event matches")
+	sh.run(explain+"--session secret", 0, "no event matches")
 	sh.run(explain+"--lock secret", 77, "")
 }
 

@@ -180,7 +180,7 @@ func TestDefaultServerExplainsAFrozenJob(t *testing.T) {
 	server.stop()
 	sh.serve("")
 	sh.await("lkactor explain lkactor.data --from 1h", "the server restarted")
-	sh.run("lkactor explain lkactor.data --client frozen@$(uname -n)", 0,
+	sh.run("lkactor explain lkactor.data --session frozen@$(uname -n)", 0,
 		`(?s)session TTL: +3s\n.*none for 3s\n.*next holder: +"next" .*token 2`)
 }
 

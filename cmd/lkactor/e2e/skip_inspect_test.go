@@ -16,7 +16,7 @@ func TestCommandsShowVersionsAndValues(t *testing.T) {
 	replaced.wait()
 
 	sh.run("lkactor locks", 0, `VERSION +VALUE\nL +held .* 5 +-\nL +waiting .* 7 +"a\\u202e"\n`)
-	sh.run("lkactor why v6", 1, "run: lkactor explain --client v6\n")
+	sh.run("lkactor why v6", 1, "run: lkactor explain --session v6\n")
 	sh.run("lkactor why --lock 'a b'", 1, "run: lkactor explain --lock 'a b'\n")
 
 	watch := sh.start("lkactor watch --after 0 L")

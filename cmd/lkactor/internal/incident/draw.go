@@ -16,7 +16,7 @@ import (
 
 // writeTimeline draws the selected events as HTML or SVG. It also passes the chart the events
 // before --from, because a lease that began earlier can reach into the period. Outages and the
-// sizes of pools are passed regardless of --lock and --client, because they affect jobs that they
+// sizes of pools are passed regardless of --lock and --session, because they affect jobs that they
 // do not name.
 func (f *explainFlags) writeTimeline(cmd *cobra.Command, log *trace.Log, w io.Writer) error {
 	chart := timeline.Chart{Title: cmp.Or(f.title, filepath.Base(log.Name)), Moves: f.moves}
@@ -44,7 +44,7 @@ func (f *explainFlags) writeTimeline(cmd *cobra.Command, log *trace.Log, w io.Wr
 		err = write(w)
 	}
 	if errors.Is(err, timeline.ErrTooLarge) {
-		return fmt.Errorf("%w\nSelect a part with --lock, --client, --from and --to", err)
+		return fmt.Errorf("%w\nSelect a part with --lock, --session, --from and --to", err)
 	}
 	return err
 }

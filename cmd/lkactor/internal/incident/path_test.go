@@ -325,7 +325,7 @@ func TestExplainShowsSlots(t *testing.T) {
 	s.end("b", 2)
 	s.explain("", `granted to "a" (slot 0)`, `granted to "c" (slot 1)`, `"c" queued at position 1 (shared)`, `"reader" (shared)`)
 	s.explain("--at 2026-03-01T03:00:01Z", `held by "b" (slot 1)`)
-	s.explain("--client a --json", `"slot":0`)
+	s.explain("--session a --json", `"slot":0`)
 	s.explain("--lock table --json", "!slot")
 	for _, format := range []string{"svg", "html"} {
 		s.explain("--format "+format, "b holds slot 1, token 2")

@@ -50,7 +50,7 @@ func TestExplainNamesASize(t *testing.T) {
 				`with token 3 after waiting 1s (user "ops" removed the pool's size)`,
 				"3 clients", "0 deadlocks, 3 resizes\n", "!snapshot")
 		}
-		r.explain("--client job", `paused by user "ops"`, `P: user "ops" set the pool's size to 1`,
+		r.explain("--session job", `paused by user "ops"`, `P: user "ops" set the pool's size to 1`,
 			"!paused the pool", "!removed", "2s of that during the pause")
 		r.explain("--json", `"event":"size_set"`, `"size":0,"resized_by":"ops"`, `"event":"size_removed"`)
 		r.explain("--problems", "No problems found", "!first", "P: 3s in 2 waits, longest 2s\n"+
@@ -66,7 +66,7 @@ func TestProblemsNameAPauseInForce(t *testing.T) {
 	for _, endFile := range []bool{false, true} {
 		r := recordPause(t, endFile)
 		r.explain("--problems --to 2026-03-01T03:00:04Z", "No problems found.\nBut P is still paused")
-		for _, flags := range []string{"", " --client first", " --client job", " --lock P"} {
+		for _, flags := range []string{"", " --session first", " --session job", " --lock P"} {
 			r.explain("--problems"+flags, "No problems found", "!still paused")
 		}
 		r.resize("Q", new(uint32(0)))
@@ -80,7 +80,7 @@ func TestStateHasTheSize(t *testing.T) {
 	for _, endFile := range []bool{false, true} {
 		r := recordPause(t, endFile)
 		r.explain("--at 2026-03-01T03:00:04.5Z", "P:\n"+`  paused by user "ops" at 03:00:02`+"\n"+`  1. "job"`)
-		r.explain("--at 2026-03-01T03:00:06.5Z --client late", `resized to 1 by user "ops"`, "!paused")
+		r.explain("--at 2026-03-01T03:00:06.5Z --session late", `resized to 1 by user "ops"`, "!paused")
 		r.explain("--at 2026-03-01T03:00:07.5Z --lock P", "!resized", "!paused")
 	}
 }
@@ -92,7 +92,7 @@ func TestIdlePoolIsNotFree(t *testing.T) {
 	r.resize("P", new(uint32(0)))
 	r.close("gone")
 	r.close("first")
-	r.explain("--at 2026-03-01T03:00:05Z --client gone", "No matching lock")
+	r.explain("--at 2026-03-01T03:00:05Z --session gone", "No matching lock")
 
 	open := &pb.OpenSessionRequest{Name: "try", Ttl: durationpb.New(time.Minute)}
 	r.apply(&pb.Request{Op: &pb.Request_OpenSession{OpenSession: open}}, "try")
@@ -101,7 +101,7 @@ func TestIdlePoolIsNotFree(t *testing.T) {
 	r.member.EndFile()
 	r.removeFirstFile()
 	r.explain("", "paused the pool; its jobs ask for the limit 4 (from a snapshot)", "!resize")
-	r.explain("--client try", `acquire by "try" rejected: paused by user "ops" at 03:00:03`+"\n")
+	r.explain("--session try", `acquire by "try" rejected: paused by user "ops" at 03:00:03`+"\n")
 	r.explain("--at 2026-03-01T03:00:06Z --lock P", `paused by user "ops"`, "!free")
 	r.explain("--at 2026-03-01T03:00:06Z --json", `"size":0,"resized_by":"ops","resized_at":"2026-03-01T03:00:03Z"`)
 	r.explain("--format svg", ">paused<", "1 event, 1 client, 1 lock, from 2026-03-01T03:00:06")
@@ -147,7 +147,7 @@ func TestCircularHoldersDependOnTheSize(t *testing.T) {
 func TestDeadlockIsAttributedToAResize(t *testing.T) {
 	r := recordCycle(t, 4)
 	r.resize("P", new(uint32(1)))
-	for _, flags := range []string{"", "--problems", "--lock T", "--client holder", "--format svg"} {
+	for _, flags := range []string{"", "--problems", "--lock T", "--session holder", "--format svg"} {
 		r.explain(flags, "size to 1, which closed a cycle; the victim is", "!the acquire by")
 	}
 	r.explain("--problems", `P: deadlock: user "ops" set the pool's size to 1`, "1 deadlock\n")
@@ -158,7 +158,7 @@ func TestTimelineDrawsSizes(t *testing.T) {
 	r := recordPause(t, false)
 	r.explain("--format svg", ">paused<", ">size 1<", ">paused (ops)<", ">size removed (ops)<", "stored size or pause")
 	// The job saw neither the start of the first size nor the end of the second.
-	r.explain("--format html --client job",
+	r.explain("--format html --session job",
 		`"label":"paused","size":true,"row":0,"from":1772334002,"to":1772334005,`,
 		`"label":"size 1","size":true,"row":0,"from":1772334005,"to":1772334007,`)
 }

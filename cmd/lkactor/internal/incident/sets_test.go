@@ -48,13 +48,13 @@ func recordMoves(t *testing.T, endFile bool) *recorder {
 
 func TestExplainShowsOneWaitOfASet(t *testing.T) {
 	r := recordMoves(t, false)
-	r.explain("--client job",
+	r.explain("--session job",
 		`A: "job" queued at position 1 for one of its 3 locks; held by "a1"`,
 		`A: granted to "job" with token 3, one of its 3 locks (token 2 of "a2" ended with its session)`,
 		`C: granted to "job" with token 1, the last of its 3 locks, after waiting 7s`,
 		"!one of its 3 locks, after", "!moved", `!B: "job" queued`, `!held by "a2"`,
 		"0 rejected requests", "2 moves between queues", "A: 5s in 1 wait, longest 5s", "B: 2s in 1 wait")
-	r.explain("--client job --moves", "!see --moves",
+	r.explain("--session job --moves", "!see --moves",
 		`A: the request of "job" moved on after waiting 3s for its 3 locks`, `B: "job" queued at position 1`)
 	r.explain("--json", `"set_size":3,"partial":true,"waiting_since":"2026-03-01T03:00:02Z"`, `!"moved"`)
 	r.explain("--json --moves", `"event":"moved"`)
@@ -69,7 +69,7 @@ func TestExplainSelectsALockOfASet(t *testing.T) {
 	r := recordMoves(t, false)
 	r.explain("--lock B", `!"job" queued`, "one of its 3 locks, after waiting 7s", "B: 5s in 2 waits")
 	r.explain("--lock C", "the last of its 3 locks, after waiting 7s", "!total waiting time")
-	r.explain("--lock B --client job --to 2026-03-01T03:00:06Z", "Jobs only moved between queues", "B: 1s in 1 wait")
+	r.explain("--lock B --session job --to 2026-03-01T03:00:06Z", "Jobs only moved between queues", "B: 1s in 1 wait")
 }
 
 func TestExplainPutsASetAtItsPosition(t *testing.T) {
@@ -85,7 +85,7 @@ func TestExplainBeginsInTheMiddleOfAWait(t *testing.T) {
 	r := recordMoves(t, true)
 	r.member.EndFile()
 	r.removeFirstFile()
-	r.explain("--client job", "it has waited since 03:00:02", "!minimum hold",
+	r.explain("--session job", "it has waited since 03:00:02", "!minimum hold",
 		"the last of its 3 locks, after waiting 7s", "B: 2s in 1 wait")
 }
 

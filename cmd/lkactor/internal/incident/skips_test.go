@@ -106,14 +106,14 @@ func TestExplainReplacements(t *testing.T) {
 		`"v2" (version 2) was replaced by version 7, which the lock had recorded`,
 		"0 rejected requests, 0 stale writes, 0 deadlocks, 4 replaced requests\n",
 		"L: 10s in 5 waits, longest 3s")
-	r.explain("--client v7", `"v6" (version 6) was replaced`)
-	r.explain("--client v6 --json", `"event":"replaced"`, `"latest":"6","successor":{"latest":"7","client":"v7"`)
+	r.explain("--session v7", `"v6" (version 6) was replaced`)
+	r.explain("--session v6 --json", `"event":"replaced"`, `"latest":"6","successor":{"latest":"7","client":"v7"`)
 	r.explain("--problems", "No problems found", "!replaced")
 	r.explain("--format svg", ">v6 replaced by version 7<", ">replaced<")
 
 	const at = "--at 2026-03-01T03:00:0"
 	r.explain(at+"3Z", `1. "v6" (version 6)`, "!v7")
-	r.explain(at+"3Z --client v7", "No matching lock")
+	r.explain(at+"3Z --session v7", "No matching lock")
 	r.explain(at+"4Z", `1. "v7" (version 7, value x) has waited since 03:00:04`+"\n", `2. "plain"`, "!v6")
 	r.explain(at+"5.5Z", `held by "v1" (version 1)`, `2. "plain"`, "!v5",
 		`1. "v7" (version 7, value x) has waited since 03:00:02, counting any requests that it replaced`)

@@ -229,7 +229,7 @@ func (f *explainFlags) printConclusion(
 		text += "\n" + loss.String() + "\n"
 	}
 	if lost > len(losses) {
-		text += fmt.Sprintf("\n%d more leases were lost. Select one with --client or --lock.\n", lost-len(losses))
+		text += fmt.Sprintf("\n%d more leases were lost. Select one with --session or --lock.\n", lost-len(losses))
 	}
 	_, err := fmt.Fprintf(w, "%s\n%s\n", text, summary)
 	return err

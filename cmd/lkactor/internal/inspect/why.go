@@ -82,7 +82,7 @@ func notInUseError(name string, isSession, isLock bool) error {
 		hints += "\nFor a lock that is free now, run: lkactor explain --lock " + word
 	}
 	if isSession || !isLock {
-		hints += "\nFor a job that has ended, run: lkactor explain --client " + word
+		hints += "\nFor a job that has ended, run: lkactor explain --session " + word
 		hints += "\nA Go job may also still be in its client's backlog, where the service cannot see it. " +
 			"To find the busy lock, run: lkactor why"
 	}

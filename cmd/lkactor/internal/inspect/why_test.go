@@ -88,7 +88,7 @@ func TestWhyHintsAtEachPossibleKindOfName(t *testing.T) {
 	for _, only := range []struct{ session, lock bool }{{}, {session: true}, {lock: true}} {
 		text := notInUseError("x", only.session, only.lock).Error()
 		offersLock := strings.Contains(text, "explain --lock x")
-		offersClient := strings.Contains(text, "explain --client x")
+		offersClient := strings.Contains(text, "explain --session x")
 		if strings.Contains(text, "in its client's backlog") != offersClient {
 			t.Errorf("want the backlog mentioned exactly if the name may be a job's: %s", text)
 		}

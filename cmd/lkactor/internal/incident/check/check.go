@@ -63,8 +63,8 @@ func Run(ctx context.Context, log, results *trace.Log) (*Report, error) {
 		if err != nil {
 			return nil, err
 		}
-		c.report.Lines++
-		line := Line{File: log.Name, Operation: int64(c.report.Lines), Text: record.Op}
+		c.report.Operations++
+		line := Line{File: log.Name, Operation: int64(c.report.Operations), Text: record.Op}
 		if recorded != nil {
 			other, err := recorded.ReadResult()
 			if err != nil && err != io.EOF {
@@ -81,7 +81,7 @@ func Run(ctx context.Context, log, results *trace.Log) (*Report, error) {
 	switch {
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
-	case c.report.Lines == 0:
+	case c.report.Operations == 0:
 		return nil, fmt.Errorf("%s:1: the log has no operations", log.Name)
 	case recorded != nil:
 		_, err := recorded.ReadResult()

@@ -31,7 +31,7 @@ func run(t testing.TB, text string) (*Report, error) {
 
 // outline lists the verdict and the findings with their operation numbers.
 func outline(r *Report) string {
-	lines := []string{fmt.Sprintf("%s, locks %q, owners %q", r.Verdict, r.Locks, r.Owners)}
+	lines := []string{fmt.Sprintf("%s, locks %q, clients %q", r.Verdict, r.Locks, r.Clients)}
 	for i, f := range slices.Concat(r.Problems, r.Doubts) {
 		line := "problem " + string(f.Kind)
 		if i >= len(r.Problems) {

@@ -54,22 +54,22 @@ const (
 
 // A Report is the result of [Run].
 type Report struct {
-	Verdict Verdict        `json:"verdict"`
-	Lines   int            `json:"lines"`  // the number of operations
-	Events  map[string]int `json:"events"` // the operations by name
-	Locks   []string       `json:"locks"`
-	Owners  []string       `json:"owners"`
+	Verdict          Verdict        `json:"verdict"`
+	Operations       int            `json:"operations"`
+	OperationsByName map[string]int `json:"operations_by_name"`
+	Locks            []string       `json:"locks"`
+	Clients          []string       `json:"clients"`
 
 	Problems []*Finding `json:"problems"`
 	Doubts   []*Finding `json:"doubts"`
 	// Notes qualify the verdict without changing it.
 	Notes []string `json:"notes"`
 
-	locks      map[string]bool
-	owners     map[string]bool
-	groups     map[group]*Finding
-	firstOwner map[string]string // by lock
-	contended  bool              // two owners have requested one lock
+	locks       map[string]bool
+	clients     map[string]bool
+	groups      map[group]*Finding
+	firstClient map[string]string // by lock
+	contended   bool              // two clients have requested one lock
 }
 
 // A Finding is a problem or a doubt. It describes the first occurrence of its kind on its lock.
@@ -98,27 +98,27 @@ type group struct {
 
 func newReport() *Report {
 	return &Report{
-		Events:     make(map[string]int),
-		locks:      make(map[string]bool),
-		owners:     make(map[string]bool),
-		groups:     make(map[group]*Finding),
-		firstOwner: make(map[string]string),
+		OperationsByName: make(map[string]int),
+		locks:            make(map[string]bool),
+		clients:          make(map[string]bool),
+		groups:           make(map[group]*Finding),
+		firstClient:      make(map[string]string),
 	}
 }
 
-// count records an operation. Its owner is the client that sent it.
-func (r *Report) count(event, lock, owner string) {
-	r.Events[event]++
+// count records an operation.
+func (r *Report) count(name, lock, client string) {
+	r.OperationsByName[name]++
 	r.locks[lock] = true
-	r.owners[owner] = true
+	r.clients[client] = true
 }
 
-// contend records that owner competed for lock.
-func (r *Report) contend(lock, owner string) {
-	if r.firstOwner[lock] == "" {
-		r.firstOwner[lock] = owner
+// contend records that client competed for lock.
+func (r *Report) contend(lock, client string) {
+	if r.firstClient[lock] == "" {
+		r.firstClient[lock] = client
 	}
-	if r.firstOwner[lock] != owner {
+	if r.firstClient[lock] != client {
 		r.contended = true
 	}
 }
@@ -158,12 +158,12 @@ func (r *Report) note(text string) {
 // finish fills in the verdict and the lists of names.
 func (r *Report) finish() *Report {
 	delete(r.locks, "")
-	delete(r.owners, "")
+	delete(r.clients, "")
 	r.Locks = slices.Sorted(maps.Keys(r.locks))
-	r.Owners = slices.Sorted(maps.Keys(r.owners))
+	r.Clients = slices.Sorted(maps.Keys(r.clients))
 
 	if !r.contended && len(r.Problems) == 0 {
-		r.doubt(NoContention, "No lock was requested by two different owners, so a conflict could not have been seen.")
+		r.doubt(NoContention, "No lock was requested by two different clients, so a conflict could not have been seen.")
 	}
 	switch {
 	case len(r.Problems) > 0:
@@ -179,13 +179,13 @@ func (r *Report) finish() *Report {
 // String formats the report for a terminal. The last line is the verdict.
 func (r *Report) String() string {
 	var b strings.Builder
-	var events []string
-	for _, name := range slices.Sorted(maps.Keys(r.Events)) {
-		events = append(events, fmt.Sprintf("%d %s", r.Events[name], name))
+	var counts []string
+	for _, name := range slices.Sorted(maps.Keys(r.OperationsByName)) {
+		counts = append(counts, fmt.Sprintf("%d %s", r.OperationsByName[name], name))
 	}
-	eventList := cmp.Or(strings.Join(events, ", "), "none")
-	fmt.Fprintf(&b, "Events: %s\nLocks:  %s\nOwners: %s\n",
-		eventList, listNames(r.Locks), listNames(r.Owners))
+	countList := cmp.Or(strings.Join(counts, ", "), "none")
+	fmt.Fprintf(&b, "Operations: %s\nLocks:      %s\nClients:    %s\n",
+		countList, listNames(r.Locks), listNames(r.Clients))
 
 	writeFindings(&b, "PROBLEM", r.Problems)
 	writeFindings(&b, "DOUBT", r.Doubts)
