@@ -13,7 +13,7 @@ import (
 
 // publicPackages lists the Go API. See docs/CHANGELOG.md.
 var publicPackages = []string{
-	"actors", "actors/client", "actors/job", "actors/locktest", "actors/durable",
+	"actors", "actors/client", "actors/admin", "actors/job", "actors/locktest", "actors/durable",
 	"actors/server", "actors/server/authfile", "actors/fence", "actors/fence/sqlfence",
 	"actors/fence/filefence", "actors/fence/s3fence", "actors/fence/fencetest",
 }

@@ -23,7 +23,7 @@
 //		}
 //		defer engine.Stop(context.Background())
 //
-//		export := job.Run(engine.Client(), job.Task{
+//		export := job.Props(engine.Client(), job.Task{
 //			Name:  "etl-a",
 //			Locks: []client.Claim{client.Lock("exports/daily")},
 //			Func: func(ctx context.Context, g *client.Group) error {
@@ -35,7 +35,7 @@
 //		system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 //			switch msg := ctx.Message().(type) {
 //			case *actor.Started:
-//				ctx.Spawn(actor.PropsFromProducer(export))
+//				ctx.Spawn(export)
 //			case *job.Done:
 //				result <- msg.Err
 //			}
@@ -56,6 +56,7 @@
 //
 //	client            sessions and leases, from an embedded engine or a server
 //	job               Proto.Actor actors that run under locks
+//	admin             an operator's calls: inspect, watch, revoke and resize
 //	locktest          an engine on a fake clock, for tests
 //	durable           a journal that survives restarts, on one disk or a Raft cluster
 //	server            the network API and the web console for an embedded engine
@@ -73,6 +74,6 @@
 // session, and an actor that owns the wait-for graph. The sequencer waits for each child, so the
 // actors provide ownership and observability, not parallelism.
 //
-// [Run] runs a plain operation log on the same actors, and [Replay] streams one. See
+// [ReplayArray] runs a plain operation log on the same actors, and [ReplayLines] streams one. See
 // docs/reference/rules.md for the exact rules, and docs/CHANGELOG.md for the compatibility promise.
 package actors

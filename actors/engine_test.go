@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/durable"
 	"github.com/leasekeeper/lkactor/actors/testutil/journaltest"
@@ -416,7 +417,7 @@ func TestEventsAreLoggedAtALimitedRate(t *testing.T) {
 			}
 			s := must(c.NewSession(t.Context(), "a"))
 			l := must(s.Acquire(t.Context(), "L"))
-			must(c.Revoke(t.Context(), "L", l.Token(), true))
+			must(admin.New(c).Revoke(t.Context(), "L", l.Token(), true))
 			synctest.Wait()
 		}
 		got := strings.Count(log.String(), `msg="revoked a lease"`)
@@ -470,7 +471,7 @@ func TestBlockedLoggerDoesNotBlockTheEngine(t *testing.T) {
 		}
 		for i := range 1000 {
 			lock := fmt.Sprint(i)
-			must(c.Revoke(ctx, lock, 1, false))
+			must(admin.New(c).Revoke(ctx, lock, 1, false))
 			time.Sleep(time.Second) // stay below the rate limit, so that the queue fills
 		}
 
@@ -499,7 +500,7 @@ func TestReplayRunsLocksOnActors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var profile strings.Builder
 		log := strings.NewReader(`["acquire", 0, "a", "replayed", 1]`)
-		err := actors.Replay(t.Context(), newSystem(), log, profiler{&profile})
+		err := actors.ReplayLines(t.Context(), newSystem(), log, profiler{&profile})
 		if err != nil || !strings.Contains(profile.String(), `{"lock":"replayed"}`) {
 			t.Errorf("got error %v and no goroutine for the lock:\n%s", err, &profile)
 		}

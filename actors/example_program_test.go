@@ -20,7 +20,7 @@ func Example() {
 	}
 	defer engine.Stop(context.Background())
 
-	export := job.Run(engine.Client(), job.Task{
+	export := job.Props(engine.Client(), job.Task{
 		Name:  "etl-a",
 		Locks: []client.Claim{client.Lock("exports/daily")},
 		Func: func(ctx context.Context, g *client.Group) error {
@@ -32,7 +32,7 @@ func Example() {
 	system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 		switch msg := ctx.Message().(type) {
 		case *actor.Started:
-			ctx.Spawn(actor.PropsFromProducer(export))
+			ctx.Spawn(export)
 		case *job.Done:
 			result <- msg.Err
 		}

@@ -35,8 +35,8 @@ func ExampleStart() {
 	// Output: holding exports/daily
 }
 
-func ExampleRun() {
-	results, err := actors.Run(context.Background(), actor.NewActorSystem(), []byte(`[
+func ExampleReplayArray() {
+	results, err := actors.ReplayArray(context.Background(), actor.NewActorSystem(), []byte(`[
 		["acquire", 0, "etl-a", "exports/daily", 30],
 		["acquire", 5, "etl-b", "exports/daily", 20],
 		["renew", 30, "etl-a", "exports/daily", 30]
@@ -48,12 +48,12 @@ func ExampleRun() {
 	// Output: [["granted",1,30],["queued",1],"error: not holder"]
 }
 
-func ExampleReplay() {
+func ExampleReplayLines() {
 	operations := strings.NewReader(`
 		["acquire", 0, "etl-a", "exports/daily", 30]
 		["acquire", 5, "etl-b", "exports/daily", 20]
 		["renew", 30, "etl-a", "exports/daily", 30]`)
-	if err := actors.Replay(context.Background(), actor.NewActorSystem(), operations, os.Stdout); err != nil {
+	if err := actors.ReplayLines(context.Background(), actor.NewActorSystem(), operations, os.Stdout); err != nil {
 		log.Fatal(err)
 	}
 	// Output:

@@ -249,7 +249,7 @@ func spawnAll(system *actor.ActorSystem, newClient func() *client.Client, n int,
 		switch msg := ctx.Message().(type) {
 		case *actor.Started:
 			for i := range n {
-				ctx.Spawn(actor.PropsFromProducer(job.Run(newClient(), task(i))))
+				ctx.Spawn(job.Props(newClient(), task(i)))
 			}
 		case *job.Done:
 			if msg.Err != nil {

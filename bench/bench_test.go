@@ -95,8 +95,8 @@ func BenchmarkDeadlocks(b *testing.B) {
 }
 
 // BenchmarkJobs measures a scheduler that keeps one job running for each session of the setup. An
-// op is a whole job: job.Run starts an actor, opens a session, acquires a lock, calls a function
-// that does no work, releases the lock and reports to the scheduler.
+// op is a whole job: its actor starts, opens a session, acquires a lock, calls a function that does
+// no work, releases the lock and reports to the scheduler.
 func BenchmarkJobs(b *testing.B) {
 	for _, s := range setups {
 		b.Run(s.String(), func(b *testing.B) { measure(b, jobLoad(b, s)) })
@@ -111,8 +111,9 @@ func BenchmarkEmbedded(b *testing.B) {
 	}
 }
 
-// BenchmarkPlain runs logs through actors.Run, including their JSON. An op is one operation of the
-// log, so the figures for the two sizes of a load show how the cost of an operation grows (rule S).
+// BenchmarkPlain runs logs through actors.ReplayArray, including their JSON. An op is one operation
+// of the log, so the figures for the two sizes of a load show how the cost of an operation grows
+// (rule S).
 func BenchmarkPlain(b *testing.B) {
 	for _, load := range plainLoads {
 		for _, engine := range []string{"actors", "inline"} {

@@ -11,6 +11,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/durable"
 )
@@ -60,7 +61,7 @@ func readyClient(tb testing.TB, engine *actors.Engine) *client.Client {
 			tb.Error(err)
 		}
 	})
-	if _, err := c.Revision(tb.Context()); err != nil {
+	if _, err := admin.New(c).Revision(tb.Context()); err != nil {
 		tb.Fatal(err)
 	}
 	return c

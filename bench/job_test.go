@@ -69,8 +69,7 @@ func (s *scheduler) start(ctx actor.Context, slot int) {
 			return s.audit.hold(slot, g.Lease(lock).Token())
 		},
 	}
-	producer := job.Run(s.client, task)
-	pid := ctx.Spawn(actor.PropsFromProducer(producer))
+	pid := ctx.Spawn(job.Props(s.client, task))
 	s.slots[pid] = slot
 }
 

@@ -271,7 +271,7 @@ func (s *cappedScheduler) Receive(ctx actor.Context) {
 		s.results <- msg.Err
 	}
 	for s.room > 0 && len(s.pending) > 0 {
-		ctx.Spawn(actor.PropsFromProducer(job.Run(s.client, s.pending[0])))
+		ctx.Spawn(job.Props(s.client, s.pending[0]))
 		s.pending = s.pending[1:]
 		s.room--
 	}

@@ -56,7 +56,7 @@ func TestPlainLoads(t *testing.T) {
 
 // runLog runs ops, and fails unless every result is the expected one.
 func runLog(tb testing.TB, system *actor.ActorSystem, ops, want []byte) {
-	got, err := actors.Run(tb.Context(), system, ops)
+	got, err := actors.ReplayArray(tb.Context(), system, ops)
 	if err != nil {
 		tb.Fatal(err)
 	}

@@ -94,7 +94,7 @@ func (w *workflow) Receive(ctx actor.Context) {
 func (w *workflow) startJobs(ctx actor.Context) {
 	for w.err == nil && w.running < w.maxRunning && len(w.ready) > 0 {
 		c := w.clients[w.started%len(w.clients)]
-		ctx.Spawn(actor.PropsFromProducer(job.Run(c, w.ready[0].task)))
+		ctx.Spawn(job.Props(c, w.ready[0].task))
 		w.ready = w.ready[1:]
 		w.started++
 		w.running++

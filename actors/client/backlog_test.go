@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/testutil/logtest"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -38,7 +39,7 @@ func startBacklog(t *testing.T, c func() *client.Client, locks func(i int) strin
 }
 
 func countSessions(t *testing.T, c *client.Client) (n int) {
-	for _, err := range c.Sessions(t.Context(), "") {
+	for _, err := range admin.New(c).Sessions(t.Context(), "") {
 		check(t, err)
 		n++
 	}
@@ -247,7 +248,7 @@ func TestJobThatStartsOverKeepsItsAge(t *testing.T) {
 			startRun(t.Context(), c, client.Job{Locks: claims("L")})
 		}
 		oldest := func() (id string, position int) {
-			lock, err := direct.GetLock(t.Context(), "L")
+			lock, err := admin.New(direct).GetLock(t.Context(), "L")
 			check(t, err)
 			position = slices.IndexFunc(lock.Waiters, func(w *pb.Waiter) bool { return w.Session.Name == "oldest" })
 			if position < 0 {

@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -35,7 +36,7 @@ func TestRetryIntervalFollowsTTL(t *testing.T) {
 func TestFailedAttemptsBackOff(t *testing.T) {
 	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
 		spy.on("get_lock", failWith(io.EOF))
-		_, err := spy.client.GetLock(timeout(t, 10*time.Second), "L")
+		_, err := admin.New(spy.client).GetLock(timeout(t, 10*time.Second), "L")
 		wantMessage(t, err, `^get lock "L": context deadline exceeded \(last attempt: EOF\)$`)
 		_, times := spy.sent("get_lock")
 		limit := 5 * time.Millisecond
@@ -56,7 +57,7 @@ func TestOverloadPauseIsLimited(t *testing.T) {
 			Reason:     pb.Reason_REASON_NOT_LOGGED,
 			RetryAfter: durationpb.New(24 * time.Hour),
 		}))
-		took := elapsed(func() { _, _ = spy.client.GetLock(t.Context(), "L") })
+		took := elapsed(func() { _, _ = admin.New(spy.client).GetLock(t.Context(), "L") })
 		wantBetween(t, "pause", took, time.Minute, 2*time.Minute)
 	})
 }
@@ -64,7 +65,7 @@ func TestOverloadPauseIsLimited(t *testing.T) {
 func TestTimeoutMatchesTheLastRefusal(t *testing.T) {
 	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
 		spy.on("get_lock", failWith(overloaded))
-		_, err := spy.client.GetLock(timeout(t, time.Minute), "L")
+		_, err := admin.New(spy.client).GetLock(timeout(t, time.Minute), "L")
 		wantError(t, err, context.DeadlineExceeded, overloaded)
 	})
 }
@@ -78,7 +79,7 @@ func TestAttemptsInFlightAreLimitedAndEndWithTheCall(t *testing.T) {
 			return loseRequest(ctx, req)
 		})
 		result := inBackground(func() error {
-			_, err := spy.client.GetLock(t.Context(), "L")
+			_, err := admin.New(spy.client).GetLock(t.Context(), "L")
 			return err
 		})
 		time.Sleep(61 * time.Second)
@@ -97,7 +98,7 @@ func TestFailureOfEarlierAttemptCausesNoRetry(t *testing.T) {
 			return nil, io.EOF
 		}
 		spy.next("get_lock", failLate, loseRequest)
-		_, err := spy.client.GetLock(t.Context(), "L")
+		_, err := admin.New(spy.client).GetLock(t.Context(), "L")
 		check(t, err)
 		spy.wantSent(t, "get_lock", "[0s 2s 4s]")
 	})
@@ -112,7 +113,7 @@ func TestEmbeddedClientDoesNotRetryRejections(t *testing.T) {
 	} {
 		withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
 			spy.next("get_lock", refuse(reason))
-			_, err := spy.client.GetLock(t.Context(), "L")
+			_, err := admin.New(spy.client).GetLock(t.Context(), "L")
 			wantError(t, err, want)
 			wantOtherError(t, err, client.ErrOutcomeUnknown)
 		})

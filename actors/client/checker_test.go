@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -188,7 +189,7 @@ func (c *checker) trackPosition(s *client.Session) func(string, time.Duration, *
 
 // watch checks every event until the client is closed.
 func (c *checker) watch(ctx context.Context, watching *client.Client) {
-	for event, err := range watching.Watch(ctx, &pb.WatchRequest{AfterRevision: new(uint64)}) {
+	for event, err := range admin.New(watching).Watch(ctx, &pb.WatchRequest{AfterRevision: new(uint64)}) {
 		if err != nil {
 			c.allow(err, client.ErrClosed)
 			return

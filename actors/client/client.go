@@ -136,23 +136,20 @@ func (c *Client) close() error {
 	return errors.Join(errs...)
 }
 
-// Do sends a request of the protocol for which the Client has no method, such as a KeepAlive for a
-// detached session. It retries like the other methods, and returns a rejection as an error. It
-// keeps nothing alive that the request creates. The caller must not modify req afterwards.
+// Do sends a request of the protocol for which the Client has no method. It retries like the other
+// methods, and returns a rejection as an error. It keeps nothing alive that the request creates.
+// The caller must not modify req afterwards.
 func (c *Client) Do(ctx context.Context, req *Request) (*Response, error) {
 	return c.transport.Do(ctx, req)
 }
 
-// do is like Do, but error messages start with op and the quoted subject, unless that is empty.
+// do is like Do, but error messages start with op and the quoted subject.
 func (c *Client) do(ctx context.Context, op, subject string, req *pb.Request) (*pb.Response, error) {
 	resp, err := c.Do(ctx, req)
-	switch {
-	case err == nil:
-		return resp, nil
-	case subject == "":
-		return nil, fmt.Errorf("%s: %w", op, err)
+	if err != nil {
+		return nil, fmt.Errorf("%s %q: %w", op, subject, err)
 	}
-	return nil, fmt.Errorf("%s %q: %w", op, subject, err)
+	return resp, nil
 }
 
 // Write stores a non-empty value of at most 64 KiB in the service's own fenced store. It returns
@@ -179,21 +176,4 @@ func (c *Client) Read(ctx context.Context, lock, key string) (value string, ok b
 	resp, err := c.do(ctx, "read from", lock, &pb.Request{Op: &pb.Request_Read{Read: req}})
 	value = resp.GetRead().GetValue()
 	return value, value != "", err
-}
-
-// Revoke prevents a lease from being extended, so that its holder stops before the next one starts.
-// With force the lease ends now, and only fencing protects the data. Revoke returns the lease, or
-// nil if it has ended.
-func (c *Client) Revoke(ctx context.Context, lock string, token Token, force bool) (*LeaseStatus, error) {
-	req := &pb.RevokeRequest{Lock: lock, Token: int64(token), Force: force}
-	resp, err := c.do(ctx, "revoke", lock, &pb.Request{Op: &pb.Request_Revoke{Revoke: req}})
-	return resp.GetRevoke().GetLease(), err
-}
-
-// RevokeSession cancels a session's queued request and revokes its leases. With force it also ends
-// the session. It returns the leases that have not ended yet, or [ErrSessionNotFound].
-func (c *Client) RevokeSession(ctx context.Context, id string, force bool) ([]*LeaseStatus, error) {
-	req := &pb.RevokeSessionRequest{SessionId: id, Force: force}
-	resp, err := c.do(ctx, "revoke session", id, &pb.Request{Op: &pb.Request_RevokeSession{RevokeSession: req}})
-	return resp.GetRevokeSession().GetLeases(), err
 }

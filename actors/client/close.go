@@ -52,6 +52,8 @@ func (s *Session) Close() error {
 // session open in the service. That does not count as a loss. The locks stay held until the TTL has
 // passed, and any process of the same user can extend or close the session with [Client.Do]. Close
 // has no effect afterwards.
+//
+// Unstable: it is exported for the lkactor command, and any release may change it.
 func (s *Session) Detach() {
 	s.mu.Lock()
 	s.closing = true

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -17,7 +18,7 @@ import (
 func TestN3_CloseReportsForcedRevocation(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		err := c.WithLock(t.Context(), "L", func(ctx context.Context, l *client.Lease) error {
-			_, err := c.Revoke(ctx, "L", l.Token(), true)
+			_, err := admin.New(c).Revoke(ctx, "L", l.Token(), true)
 			return err
 		})
 		wantError(t, err, client.ErrLeaseLost, client.ErrRevoked)
@@ -25,7 +26,7 @@ func TestN3_CloseReportsForcedRevocation(t *testing.T) {
 		s := open(t, c, "a")
 		acquire(t, s, "A")
 		l := acquire(t, s, "B")
-		_, err = c.Revoke(t.Context(), "B", l.Token(), true)
+		_, err = admin.New(c).Revoke(t.Context(), "B", l.Token(), true)
 		check(t, err)
 		wantMessage(t, s.Close(), `^close session "a": lock "B", token 1: lease lost: revoked by force$`)
 	})
@@ -67,7 +68,7 @@ func TestN3_CloseReportsNoLossWithoutProof(t *testing.T) {
 func TestN3_WorkThatEndsBeforeAGentleRevocationSucceeds(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		err := c.WithLock(t.Context(), "L", func(ctx context.Context, l *client.Lease) error {
-			_, err := c.Revoke(ctx, "L", l.Token(), false)
+			_, err := admin.New(c).Revoke(ctx, "L", l.Token(), false)
 			return err
 		})
 		check(t, err)
@@ -164,7 +165,7 @@ func TestCloseReportsRevocationThatCameAfterTheContextEnded(t *testing.T) {
 		s := open(t, c, "a")
 		l := acquire(t, s, "L")
 		l.Expire()
-		_, err := c.Revoke(t.Context(), "L", l.Token(), true)
+		_, err := admin.New(c).Revoke(t.Context(), "L", l.Token(), true)
 		check(t, err)
 		time.Sleep(defaultTTL / 2) // a keepalive finds the lease gone
 		wantError(t, s.Close(), client.ErrLeaseLost, client.ErrRevoked)
@@ -206,7 +207,7 @@ func TestClientClosesItsSessionsConcurrently(t *testing.T) {
 func TestClientCloseFailsPendingAndLaterCalls(t *testing.T) {
 	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
 		getLock := func() error {
-			_, err := spy.client.GetLock(timeout(t, time.Minute), "L")
+			_, err := admin.New(spy.client).GetLock(timeout(t, time.Minute), "L")
 			return err
 		}
 		spy.on("get_lock", loseRequest)
@@ -232,7 +233,7 @@ func TestClientForgetsSessionsThatHaveEnded(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		check(t, open(t, c, "closed").Close())
 		open(t, c, "detached").Detach()
-		_, err := c.RevokeSession(t.Context(), open(t, c, "revoked").ID(), true)
+		_, err := admin.New(c).RevokeSession(t.Context(), open(t, c, "revoked").ID(), true)
 		check(t, err)
 		open(t, c, "open")
 		time.Sleep(defaultTTL)

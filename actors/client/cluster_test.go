@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/testutil/journaltest"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -181,7 +182,7 @@ func TestWatchContinuesAcrossLeaderChange(t *testing.T) {
 		var names []string
 		var watcher sync.WaitGroup
 		watcher.Go(func() {
-			for event, err := range c.Watch(timeout(t, time.Minute), nil) {
+			for event, err := range admin.New(c).Watch(timeout(t, time.Minute), nil) {
 				if err != nil {
 					wantError(t, err, context.DeadlineExceeded)
 					return
@@ -216,7 +217,7 @@ func TestEmbeddedClientWorksOnAFollower(t *testing.T) {
 		check(t, <-next)
 
 		time.AfterFunc(time.Second, func() { open(t, c, "c") })
-		for event, err := range c.Watch(timeout(t, time.Minute), nil) {
+		for event, err := range admin.New(c).Watch(timeout(t, time.Minute), nil) {
 			check(t, err)
 			wantEqual(t, "opened session", event.Session.Name, "c")
 			break

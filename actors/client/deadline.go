@@ -83,6 +83,8 @@ func (l *Lease) nextExtensionIfBelow(d time.Duration) <-chan struct{} {
 // a caller that needs longer to stop its work than [Lease.Context] allows, and so watches
 // [Lease.Deadline] itself. The context's cause then says why the lease was not extended, and the
 // service records an expiry. The lock stays held until its release or its deadline.
+//
+// Unstable: it is exported for the lkactor command, and any release may change it.
 func (l *Lease) Expire() {
 	l.session.mu.Lock()
 	defer l.session.mu.Unlock()

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/server"
 	"github.com/leasekeeper/lkactor/sequencer/access"
@@ -110,7 +111,7 @@ func exerciseAPI(t *testing.T, c *client.Client) (messages []string) {
 	_, err = b.Acquire(ctx, "A", client.NoWait())
 	fails(err, client.ErrLocked)
 	fails(l.Renew(ctx, -time.Second), client.ErrInvalidArgument)
-	_, err = c.GetSession(ctx, "unknown")
+	_, err = admin.New(c).GetSession(ctx, "unknown")
 	fails(err, client.ErrSessionNotFound)
 
 	check(t, c.Write(ctx, "A", "k", "v", l.Token()))
@@ -125,14 +126,14 @@ func exerciseAPI(t *testing.T, c *client.Client) (messages []string) {
 	wantEqual(t, "Read", fmt.Sprintln(value, found, err), " false <nil>\n")
 
 	waiting := enqueue(t, a, "B")
-	chain, err := c.GetWaitChain(ctx, a.ID())
+	chain, err := admin.New(c).GetWaitChain(ctx, a.ID())
 	check(t, err)
 	wantEqual(t, "metadata", chain.Links[0].Waiter.Session.Metadata["host"], "h")
-	for lock, err := range c.ContendedLocks(ctx, "") {
+	for lock, err := range admin.New(c).ContendedLocks(ctx, "") {
 		check(t, err)
 		wantEqual(t, "waiters", lock.WaiterCount, 1)
 	}
-	for s, err := range c.Sessions(ctx, "a") {
+	for s, err := range admin.New(c).Sessions(ctx, "a") {
 		check(t, err)
 		wantEqual(t, "WaitingFor", s.WaitingFor, "B")
 	}
@@ -141,10 +142,10 @@ func exerciseAPI(t *testing.T, c *client.Client) (messages []string) {
 	fails(err, client.ErrLocked)
 	_, err = b.Acquire(ctx, "A")
 	fails(err, client.ErrDeadlock)
-	_, err = c.Revoke(ctx, "A", l.Token(), true)
+	_, err = admin.New(c).Revoke(ctx, "A", l.Token(), true)
 	check(t, err)
 	fails(l.Renew(ctx, time.Second), client.ErrRevoked)
-	_, err = c.RevokeSession(ctx, a.ID(), false)
+	_, err = admin.New(c).RevokeSession(ctx, a.ID(), false)
 	check(t, err)
 	fails(<-waiting, client.ErrRevoked)
 	fails(held.Release(ctx), client.ErrLeaseLost)
@@ -197,7 +198,7 @@ func TestDialAuthentication(t *testing.T) {
 	check(t, err)
 	defer c.Close()
 	acquire(t, open(t, c, "a"), "L")
-	_, err = c.Revoke(t.Context(), "L", 1, false)
+	_, err = admin.New(c).Revoke(t.Context(), "L", 1, false)
 	wantError(t, err, client.ErrPermissionDenied)
 }
 
@@ -229,7 +230,7 @@ func TestFailoverKeepsLeasesAndQueue(t *testing.T) {
 	enqueue(t, open(t, c, "c"), "L")
 	use(1, freeze)
 	eventually(t, "a call with a short timeout to pass the frozen endpoint", func() bool {
-		_, err := c.GetLock(timeout(t, 500*time.Millisecond), "L")
+		_, err := admin.New(c).GetLock(timeout(t, 500*time.Millisecond), "L")
 		return err == nil
 	})
 	use(2, crash)
@@ -304,7 +305,7 @@ func TestDialedClientOutlivesItsArguments(t *testing.T) {
 	member.set(func(w http.ResponseWriter, r *http.Request) bool {
 		return failures.Add(1) <= 2 && errorPage(http.StatusUnauthorized)(w, r)
 	})
-	_, err = c.GetLock(timeout(t, time.Minute), "L")
+	_, err = admin.New(c).GetLock(timeout(t, time.Minute), "L")
 	check(t, err)
 }
 

@@ -12,9 +12,10 @@
 //
 //   - [Client.Run] runs a function under the locks of a [Job], and WithLock is its shorthand for
 //     one lock. Use Run for several locks, a name, a limit on the wait, or the [Result].
-//   - In a Proto.Actor scheduler, spawn job.Run, which makes the same call in an actor.
+//   - In a Proto.Actor scheduler, spawn job.Props, which makes the same call in an actor.
 //   - Use [Client.NewSession] and [Session.Acquire] only for a lease that does not begin and end
 //     with a function.
+//   - To inspect, watch or revoke locks, or to resize a pool, use package admin.
 //
 // # Failures
 //

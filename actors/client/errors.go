@@ -49,9 +49,8 @@ var (
 	// ErrStaleToken means that the store has accepted a higher token for the lock. It is the same
 	// error as fence.ErrStaleToken, so one check covers the built-in store and your own.
 	ErrStaleToken = lease.ErrStaleToken
-	// ErrOutcomeUnknown means that a Write, a Delete, a change of a pool's size or a cluster action of
-	// package durable may have taken effect, or may still do so. It is the same error as
-	// fence.ErrOutcomeUnknown.
+	// ErrOutcomeUnknown means that a call that is not safe to retry, such as Write or Delete, may
+	// have taken effect, or may still do so. It is the same error as fence.ErrOutcomeUnknown.
 	ErrOutcomeUnknown = lease.ErrOutcomeUnknown
 	// ErrInvalidArgument means that a request or Config is malformed. Nothing has changed.
 	ErrInvalidArgument = transport.ErrInvalidArgument
@@ -63,9 +62,6 @@ var (
 	// user is not allowed to make the request. Once Dial has succeeded, a call that fails
 	// authentication is retried for 15 s.
 	ErrPermissionDenied = transport.ErrPermissionDenied
-	// ErrNotPool means that SetPoolSize or UnsetPoolSize named a lock that has no stored size, and
-	// that no job is known to have used as a pool. The name may be misspelled. Nothing has changed.
-	ErrNotPool = transport.ErrNotPool
 	// ErrStopped means that the embedded engine has stopped.
 	ErrStopped = transport.ErrStopped
 )

@@ -124,30 +124,3 @@ func ExampleGroup_Acquire() {
 	}
 	// Output: holding 3 locks
 }
-
-func ExampleClient_Watch() {
-	ctx := context.Background()
-	c, stop := embed()
-	defer stop()
-	revision, err := c.Revision(ctx)
-	if err != nil {
-		log.Fatal(err)
-	}
-	export := func(context.Context, *client.Lease) error { return nil }
-	if err := c.WithLock(ctx, "exports/daily", export); err != nil {
-		log.Fatal(err)
-	}
-
-	for event, err := range c.Watch(ctx, &client.WatchRequest{AfterRevision: &revision, Prefix: "exports/"}) {
-		if err != nil {
-			log.Fatal(err)
-		}
-		fmt.Println(event.Type, event.Lock)
-		if event.Type == client.EventLeaseEnded {
-			break
-		}
-	}
-	// Output:
-	// EVENT_TYPE_GRANTED exports/daily
-	// EVENT_TYPE_LEASE_ENDED exports/daily
-}

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/server"
 	"github.com/leasekeeper/lkactor/actors/testutil/logtest"
@@ -147,7 +148,7 @@ func TestProxyErrors(t *testing.T) {
 			})
 		}
 		failOnce(pbconnect.LockServiceGetLockProcedure)
-		_, err := c.GetLock(ctx, "L")
+		_, err := admin.New(c).GetLock(ctx, "L")
 		check(t, err)
 		failOnce(pbconnect.LockServiceWriteProcedure)
 		wantError(t, c.Write(ctx, "L", "k", "v", l.Token()), writeErr)
@@ -168,7 +169,7 @@ func TestReconnectThroughLoadBalancer(t *testing.T) {
 		}
 		return reject(pb.Reason_REASON_NOT_LOGGED)(w, r)
 	})
-	_, err := c.GetLock(timeout(t, time.Minute), "L")
+	_, err := admin.New(c).GetLock(timeout(t, time.Minute), "L")
 	check(t, err)
 }
 

@@ -38,6 +38,8 @@ func (s *Session) newGroup(parent context.Context) *Group {
 
 // Session returns the job's session, for its ID and for [Session.Detach]. The work must not close
 // it.
+//
+// Unstable: it is exported for the lkactor command, and any release may change it.
 func (g *Group) Session() *Session { return g.session }
 
 // Context returns the context of the work. It is canceled when any lease in the group is lost, with

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -20,7 +21,7 @@ func TestRunUsesNameOrder(t *testing.T) {
 		g, finish := startWork(t, c, claims("B A B")...)
 		wantEqual(t, "leases", len(g.Leases()), 2)
 		wantEqual(t, "first lock", g.Leases()[0].Lock(), "A")
-		_, err := c.Revoke(t.Context(), "B", 1, false)
+		_, err := admin.New(c).Revoke(t.Context(), "B", 1, false)
 		check(t, err)
 		<-g.Context().Done()
 		wantError(t, finish(), client.ErrRevoked)
@@ -137,7 +138,7 @@ func TestWithLockReportsLoss(t *testing.T) {
 			return io.EOF
 		}, client.ExpireAfter(time.Second))
 		wantError(t, err, io.EOF, client.ErrLeaseLost)
-		for s := range c.Sessions(t.Context(), "") {
+		for s := range admin.New(c).Sessions(t.Context(), "") {
 			t.Errorf("session was not closed: %v", s)
 		}
 	})
@@ -170,7 +171,7 @@ func TestWithLockStopsAfterRevocation(t *testing.T) {
 		remote := newClient(t, func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
 			resp, err := transportOf(engine).RoundTrip(ctx, req)
 			if resp.GetAcquire().GetLease().GetToken() == 1 { // revoke the lease before its grant arrives
-				_, err := c.Revoke(ctx, "L", 1, false)
+				_, err := admin.New(c).Revoke(ctx, "L", 1, false)
 				check(t, err)
 				return transportOf(engine).RoundTrip(ctx, req)
 			}

@@ -17,6 +17,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -246,7 +247,7 @@ func startAcquire(ctx context.Context, s *client.Session, lock string, opts ...c
 
 func revoke(t testing.TB, c *client.Client, l *client.Lease, force bool) {
 	t.Helper()
-	_, err := c.Revoke(t.Context(), l.Lock(), l.Token(), force)
+	_, err := admin.New(c).Revoke(t.Context(), l.Lock(), l.Token(), force)
 	check(t, err)
 }
 
@@ -255,7 +256,7 @@ func revoke(t testing.TB, c *client.Client, l *client.Lease, force bool) {
 func wantLock(t *testing.T, c *client.Client, name, want string) {
 	t.Helper()
 	synctest.Wait()
-	lock, err := c.GetLock(t.Context(), name)
+	lock, err := admin.New(c).GetLock(t.Context(), name)
 	check(t, err)
 	var parts []string
 	if lock.MinHold != nil {
@@ -283,7 +284,7 @@ func wantEndings(t *testing.T, c *client.Client, want ...string) {
 	var got []string
 	ctx := timeout(t, time.Millisecond) // ends the watch once it has caught up
 	fromStart := &pb.WatchRequest{AfterRevision: new(uint64(0))}
-	for e, err := range c.Watch(ctx, fromStart) {
+	for e, err := range admin.New(c).Watch(ctx, fromStart) {
 		if err == nil && e.Type == pb.EventType_EVENT_TYPE_LEASE_ENDED {
 			got = append(got, e.Lock+" "+e.Cause.String())
 		}

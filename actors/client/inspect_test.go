@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -20,13 +21,13 @@ func TestListsFilterAndStop(t *testing.T) {
 		enqueue(t, open(t, c, "a"), "x/2")
 		enqueue(t, open(t, c, "b"), "y")
 		var names []string
-		for lock, err := range c.ContendedLocks(t.Context(), "x/") {
+		for lock, err := range admin.New(c).ContendedLocks(t.Context(), "x/") {
 			check(t, err)
 			names = append(names, lock.Name)
 		}
 		wantEqual(t, "contended locks", fmt.Sprint(names), "[x/2]")
 
-		locks := spy.client.Locks(t.Context(), "")
+		locks := admin.New(spy.client).Locks(t.Context(), "")
 		for range 2 { // each iteration starts over
 			for lock := range locks {
 				wantEqual(t, "first lock", lock.Name, "x/1")
@@ -44,10 +45,10 @@ func TestListsFilterAndStop(t *testing.T) {
 }
 
 // watchGrants returns the locks of the grants that a watch yields within a minute.
-func watchGrants(t *testing.T, c *client.Client, filter *client.WatchRequest) string {
+func watchGrants(t *testing.T, c *client.Client, filter *admin.WatchRequest) string {
 	var locks []string
-	for event := range c.Watch(timeout(t, time.Minute), filter) {
-		if event.GetType() == client.EventGranted {
+	for event := range admin.New(c).Watch(timeout(t, time.Minute), filter) {
+		if event.GetType() == admin.EventGranted {
 			locks = append(locks, event.Lock)
 		}
 	}
@@ -57,7 +58,7 @@ func watchGrants(t *testing.T, c *client.Client, filter *client.WatchRequest) st
 func TestErrorQuotesNoEmptySubject(t *testing.T) {
 	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
 		spy.next("get_lock", refuse(pb.Reason_REASON_PERMISSION_DENIED))
-		_, err := spy.client.GetLock(t.Context(), "")
+		_, err := admin.New(spy.client).GetLock(t.Context(), "")
 		wantMessage(t, err, `^get lock: .*`)
 	})
 }
@@ -75,11 +76,11 @@ func TestWatchFilters(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		a := open(t, c, "a")
 		acquire(t, a, "x/before")
-		revision, err := c.Revision(t.Context())
+		revision, err := admin.New(c).Revision(t.Context())
 		check(t, err)
 		acquire(t, a, "y/a")
 		acquire(t, open(t, c, "b"), "x/b")
-		for want, filter := range map[string]*client.WatchRequest{
+		for want, filter := range map[string]*admin.WatchRequest{
 			"[]":        nil,
 			"[y/a x/b]": {AfterRevision: new(revision)},
 			"[x/b]":     {AfterRevision: new(revision), Prefix: "x/"},
@@ -105,9 +106,9 @@ func TestWatchMissesNothingIfAResponseIsLost(t *testing.T) {
 
 func TestWatchEndsIfItsRevisionIsOutOfRange(t *testing.T) {
 	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
-		spy.next("list_events", refuse(client.ReasonRevisionOutOfRange))
+		spy.next("list_events", refuse(admin.ReasonRevisionOutOfRange))
 		var reasons []client.Reason
-		for _, err := range spy.client.Watch(timeout(t, time.Minute), nil) {
+		for _, err := range admin.New(spy.client).Watch(timeout(t, time.Minute), nil) {
 			detail, _ := errors.AsType[*client.Error](err)
 			reasons = append(reasons, detail.GetReason())
 		}
@@ -119,16 +120,16 @@ func TestRevokeReturnsTheLeasesThatRemain(t *testing.T) {
 	for force, remaining := range map[bool]int{false: 1, true: 0} {
 		inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 			l := acquire(t, open(t, c, "a"), "A")
-			state, err := c.Revoke(t.Context(), "A", l.Token(), force)
+			state, err := admin.New(c).Revoke(t.Context(), "A", l.Token(), force)
 			check(t, err)
 			wantEqual(t, "Revoke returned the lease", state != nil, !force)
 
 			s := open(t, c, "b")
 			acquire(t, s, "B")
-			leases, err := c.RevokeSession(t.Context(), s.ID(), force)
+			leases, err := admin.New(c).RevokeSession(t.Context(), s.ID(), force)
 			check(t, err)
 			wantEqual(t, "leases", len(leases), remaining)
-			_, err = c.GetSession(t.Context(), s.ID())
+			_, err = admin.New(c).GetSession(t.Context(), s.ID())
 			wantEqual(t, "the session has ended", errors.Is(err, client.ErrSessionNotFound), force)
 		})
 	}

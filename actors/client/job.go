@@ -48,6 +48,8 @@ type Job struct {
 	// quota is full or the service is overloaded. It is not called for a job that never waits, or
 	// while the job only waits behind another that was refused. Calls never overlap, with each other
 	// or with those of [OnWait], and must return promptly.
+	//
+	// Unstable: it is exported for the lkactor command, and any release may change it.
 	OnLimit func(error)
 }
 

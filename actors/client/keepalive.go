@@ -61,6 +61,8 @@ func (s *Session) keepAliveInterval() time.Duration { return min(s.ttl/3, maxKee
 
 // SafeTTL returns the least TTL with which a job survives the failure of a member, and the measured
 // latency from which that follows. Both are 0 if the service is less than 100 ms away.
+//
+// Unstable: it is exported for the lkactor command, and any release may change it.
 func (c *Client) SafeTTL() (ttl, latency time.Duration) {
 	latency = c.transport.Latency()
 	if latency < minDistance {
@@ -73,6 +75,8 @@ func (c *Client) SafeTTL() (ttl, latency time.Duration) {
 
 // MaxTTL returns the longest TTL that the user's quota allows for a session. It returns
 // [ErrInvalidArgument] unless the client comes from [Dial].
+//
+// Unstable: it is exported for the lkactor command, and any release may change it.
 func (c *Client) MaxTTL(ctx context.Context) (time.Duration, error) {
 	user, err := c.transport.GetUser(ctx)
 	if err != nil {

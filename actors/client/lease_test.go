@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -99,7 +100,7 @@ func TestRevokeCancelsContext(t *testing.T) {
 	for force, holder := range map[bool]string{false: "a", true: ""} {
 		inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 			l := acquire(t, open(t, c, "a"), "L")
-			_, err := c.Revoke(t.Context(), "L", l.Token(), force)
+			_, err := admin.New(c).Revoke(t.Context(), "L", l.Token(), force)
 			check(t, err)
 			time.Sleep(defaultTTL / 3)
 			wantLock(t, c, "L", holder)

@@ -154,14 +154,15 @@ func (c *Client) holds(ctx context.Context, id, lock string, resp *pb.AcquireRes
 	return slices.ContainsFunc(session.GetLeases(), isLock), err
 }
 
-// getEnclosing is like GetSession, but returns nil and no error for a session that has ended, or
-// belongs to another cluster or user.
+// getEnclosing returns the session with the given ID. It returns nil and no error if the session
+// has ended, or belongs to another cluster or user.
 func (c *Client) getEnclosing(ctx context.Context, id string) (*pb.Session, error) {
-	session, err := c.GetSession(ctx, id)
+	req := &pb.GetSessionRequest{SessionId: id}
+	resp, err := c.do(ctx, "get session", id, &pb.Request{Op: &pb.Request_GetSession{GetSession: req}})
 	if errors.Is(err, ErrSessionNotFound) || errors.Is(err, ErrPermissionDenied) {
 		return nil, nil
 	}
-	return session, err
+	return resp.GetGetSession().GetSession(), err
 }
 
 // leaseParent returns the parent of the context of a lease or group that is acquired with ctx. It

@@ -82,8 +82,8 @@ func Shared() Option {
 }
 
 // Limit uses the lock as a semaphore: the lease is shared and is granted once the lock has fewer
-// than n holders. A size that an admin has stored with [Client.SetPoolSize] replaces n. See
-// [Lease.Slot] and [Lease.Scope].
+// than n holders. If an operator has resized the pool, that size replaces n. See [Lease.Slot] and
+// [Lease.Scope].
 func Limit(n uint32) Option {
 	return func(o *acquireOptions) {
 		if n > 0 {

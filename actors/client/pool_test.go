@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -33,7 +34,7 @@ func TestPoolIsResizedWhileItsJobsRun(t *testing.T) {
 		}
 		time.Sleep(time.Second / 2)
 		for _, size := range []int{1, 0, 8, 900} {
-			result, err := c.SetPoolSize(t.Context(), "pool", size, false)
+			result, err := admin.New(c).SetPoolSize(t.Context(), "pool", size, false)
 			check(t, err)
 			wantEqual(t, "the jobs' limit", result.Limit, 4)
 			time.Sleep(1300 * time.Millisecond)
@@ -42,7 +43,7 @@ func TestPoolIsResizedWhileItsJobsRun(t *testing.T) {
 		}
 		jobs.Wait()
 
-		result, err := c.UnsetPoolSize(t.Context(), "pool")
+		result, err := admin.New(c).UnsetPoolSize(t.Context(), "pool")
 		check(t, err)
 		wantEqual(t, "previous size", result.GetPreviousSize(), 900)
 	})
@@ -55,20 +56,20 @@ func TestSetPoolSizeRefusesMistakes(t *testing.T) {
 		acquire(t, s, "table")
 		check(t, acquire(t, s, "pool", client.Limit(4)).Release(ctx))
 		for _, lock := range []string{"typo", "table"} {
-			_, err := c.SetPoolSize(ctx, lock, 0, false)
-			wantError(t, err, client.ErrNotPool)
-			_, err = c.UnsetPoolSize(ctx, lock)
-			wantError(t, err, client.ErrNotPool)
+			_, err := admin.New(c).SetPoolSize(ctx, lock, 0, false)
+			wantError(t, err, admin.ErrNotPool)
+			_, err = admin.New(c).UnsetPoolSize(ctx, lock)
+			wantError(t, err, admin.ErrNotPool)
 		}
-		_, err := c.SetPoolSize(ctx, "pool", -1, true)
+		_, err := admin.New(c).SetPoolSize(ctx, "pool", -1, true)
 		wantError(t, err, client.ErrInvalidArgument)
 
-		_, err = c.SetPoolSize(ctx, "pool", 2, false) // it is idle, but known
+		_, err = admin.New(c).SetPoolSize(ctx, "pool", 2, false) // it is idle, but known
 		check(t, err)
-		_, err = c.SetPoolSize(ctx, "new", 0, true)
+		_, err = admin.New(c).SetPoolSize(ctx, "new", 0, true)
 		check(t, err)
 		var pools []string
-		for pool, err := range c.ResizedPools(ctx, "") {
+		for pool, err := range admin.New(c).ResizedPools(ctx, "") {
 			check(t, err)
 			pools = append(pools, fmt.Sprint(pool.Name, "=", pool.GetSize()))
 		}
@@ -79,13 +80,13 @@ func TestSetPoolSizeRefusesMistakes(t *testing.T) {
 func TestRefusalNamesTheSize(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		s := open(t, c, "job")
-		_, err := c.SetPoolSize(t.Context(), "pool", 0, true)
+		_, err := admin.New(c).SetPoolSize(t.Context(), "pool", 0, true)
 		check(t, err)
 		_, err = s.Acquire(timeout(t, time.Second), "pool", client.Limit(4))
 		wantError(t, err, client.ErrLocked)
 		wantMessage(t, err, "an admin has paused the pool$")
 
-		_, err = c.SetPoolSize(t.Context(), "pool", 1, false)
+		_, err = admin.New(c).SetPoolSize(t.Context(), "pool", 1, false)
 		check(t, err)
 		acquire(t, open(t, c, "holder"), "pool", client.Limit(4))
 		_, err = s.Acquire(t.Context(), "pool", client.Limit(4), client.NoWait())
@@ -95,7 +96,7 @@ func TestRefusalNamesTheSize(t *testing.T) {
 
 func TestJobThatIsHeldBackLearnsOfThePause(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
-		_, err := c.SetPoolSize(t.Context(), "pool", 0, true)
+		_, err := admin.New(c).SetPoolSize(t.Context(), "pool", 0, true)
 		check(t, err)
 		var jobs sync.WaitGroup
 		for range 1000 {
@@ -115,7 +116,7 @@ func TestJobThatIsHeldBackLearnsOfThePause(t *testing.T) {
 func TestResizeIsNotRetriedAfterAnUnknownOutcome(t *testing.T) {
 	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
 		spy.next("resize", refuse(pb.Reason_REASON_OUTCOME_UNKNOWN))
-		_, err := spy.client.SetPoolSize(t.Context(), "pool", 0, true)
+		_, err := admin.New(spy.client).SetPoolSize(t.Context(), "pool", 0, true)
 		wantError(t, err, client.ErrOutcomeUnknown)
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -111,7 +112,7 @@ func (s *scenario) run(t *testing.T) {
 		engine := startEngineOn(t, newSystem(), actors.Config{Quota: access.UserQuota(), Inline: true})
 		direct := newClient(t, transportOf(engine).RoundTrip)
 		for pool, size := range s.pools {
-			_, err := direct.SetPoolSize(t.Context(), pool, size, true)
+			_, err := admin.New(direct).SetPoolSize(t.Context(), pool, size, true)
 			check(t, err)
 		}
 		r := &trial{

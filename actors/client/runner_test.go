@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -133,9 +134,9 @@ func TestWithLockStopsIfItsWaitIsRevokedWithoutForce(t *testing.T) {
 		inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 			acquire(t, open(t, c, "other"), "L")
 			result := inBackground(func() error { return c.WithLock(timeout(t, time.Minute), "L", doNothing) })
-			lock, err := c.GetLock(t.Context(), "L")
+			lock, err := admin.New(c).GetLock(t.Context(), "L")
 			check(t, err)
-			_, err = c.RevokeSession(t.Context(), lock.Waiters[0].Session.Id, force)
+			_, err = admin.New(c).RevokeSession(t.Context(), lock.Waiters[0].Session.Id, force)
 			check(t, err)
 			wantError(t, <-result, want)
 		})
@@ -178,7 +179,7 @@ func TestWaitDoesNotLimitTheWorkAndNeitherDoesTTL(t *testing.T) {
 		acquire(t, open(t, c, "other"), "L", client.ExpireAfter(time.Second))
 		job := client.Job{Locks: claims("L"), Wait: time.Minute, TTL: 30 * time.Second}
 		result, err := c.Run(t.Context(), job, func(ctx context.Context, g *client.Group) error {
-			session, err := c.GetSession(ctx, g.Session().ID())
+			session, err := admin.New(c).GetSession(ctx, g.Session().ID())
 			check(t, err)
 			wantEqual(t, "TTL", session.Ttl.AsDuration(), job.TTL)
 			time.Sleep(time.Hour)
@@ -240,7 +241,7 @@ func TestSessionsNameTheirProcess(t *testing.T) {
 			"map[empty: host:other]":                              {"host": "other", "pid": "", "empty": ""},
 		} {
 			_, err := c.Run(t.Context(), client.Job{Metadata: metadata}, func(ctx context.Context, g *client.Group) error {
-				session, err := c.GetSession(ctx, g.Session().ID())
+				session, err := admin.New(c).GetSession(ctx, g.Session().ID())
 				wantEqual(t, "metadata", fmt.Sprint(session.GetInfo().GetMetadata()), want)
 				return err
 			})

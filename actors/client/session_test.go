@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -34,7 +35,7 @@ func TestLeaseContextOfOtherSessionDoesNotEndSession(t *testing.T) {
 		b := open(t, c, "b")
 		l := acquire(t, a, "A")
 		acquire(t, open(t, c, "other"), "B")
-		_, err := c.RevokeSession(t.Context(), a.ID(), true)
+		_, err := admin.New(c).RevokeSession(t.Context(), a.ID(), true)
 		check(t, err)
 		_, err = b.Acquire(l.Context(), "B")
 		wantError(t, err, context.Canceled, client.ErrSessionNotFound)
@@ -141,12 +142,12 @@ func TestListsSpanPages(t *testing.T) {
 		}
 		locks := 0
 		sessions := 0
-		for lock, err := range c.Locks(t.Context(), "x/") {
+		for lock, err := range admin.New(c).Locks(t.Context(), "x/") {
 			check(t, err)
 			wantEqual(t, "lock", lock.Name, name(locks))
 			locks++
 		}
-		for s, err := range c.Sessions(t.Context(), "x/") {
+		for s, err := range admin.New(c).Sessions(t.Context(), "x/") {
 			check(t, err)
 			wantEqual(t, "session", s.Info.Name, name(sessions))
 			sessions++
@@ -189,7 +190,7 @@ func TestAnyCallNoticesTheEndOfItsSession(t *testing.T) {
 			inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 				s := open(t, c, "a")
 				l := acquire(t, s, "L")
-				_, err := c.RevokeSession(t.Context(), s.ID(), true)
+				_, err := admin.New(c).RevokeSession(t.Context(), s.ID(), true)
 				check(t, err)
 				call(t.Context(), s, l)
 				wantError(t, s.Err(), client.ErrSessionNotFound)

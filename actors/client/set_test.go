@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -143,7 +144,7 @@ func TestRevocationStopsAJobThatKeepsALock(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		acquire(t, open(t, c, "other"), "B")
 		result := startRun(t.Context(), c, client.Job{Locks: claims("A B", client.MaxQueue(1)), Wait: time.Hour})
-		_, err := c.Revoke(t.Context(), "A", 1, false)
+		_, err := admin.New(c).Revoke(t.Context(), "A", 1, false)
 		check(t, err)
 		wantError(t, <-result, client.ErrRevoked)
 		wantLock(t, c, "B", "other")
@@ -203,7 +204,7 @@ func TestWorkStartsWithAllLeasesAndWithoutDeadlocksOnAnUnreliableNetwork(t *test
 			jobs.Go(func() {
 				result, err := remote.Run(t.Context(), job, func(ctx context.Context, g *client.Group) error {
 					for range 2 { // at the start, and after late duplicates have arrived
-						session, _ := c.GetSession(ctx, g.Session().ID())
+						session, _ := admin.New(c).GetSession(ctx, g.Session().ID())
 						wantEqual(t, "leases", len(session.GetLeases()), 3)
 						for _, l := range session.GetLeases() {
 							wantEqual(t, "token of "+l.Lock, g.Lease(l.Lock).Token(), client.Token(l.Token))

@@ -16,6 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -128,13 +129,13 @@ func simulate(t *testing.T, seed uint64, coverage map[string]int) {
 
 	// Late messages can still open or extend a session, which must then expire.
 	time.Sleep(maxDelay + 3*simTTL)
-	for s, err := range sim.admin.Sessions(t.Context(), "") {
+	for s, err := range admin.New(sim.admin).Sessions(t.Context(), "") {
 		t.Errorf("leak: session %v (error %v)", s, err)
 	}
-	for lock, err := range sim.admin.Locks(t.Context(), "") {
+	for lock, err := range admin.New(sim.admin).Locks(t.Context(), "") {
 		t.Errorf("leak: lock %v (error %v)", lock, err)
 	}
-	revision, err := sim.admin.Revision(t.Context())
+	revision, err := admin.New(sim.admin).Revision(t.Context())
 	wantError(t, err, nil)
 	for sim.lastRevision() < revision && sim.ctx.Err() == nil {
 		time.Sleep(simTTL)
@@ -168,7 +169,7 @@ func (sim *simulation) changeLeaders() {
 func (sim *simulation) revokeLeases() {
 	for sim.running() {
 		time.Sleep(sim.upTo(3 * simTTL))
-		lock, err := sim.admin.GetLock(sim.ctx, sim.shuffledLocks()[0])
+		lock, err := admin.New(sim.admin).GetLock(sim.ctx, sim.shuffledLocks()[0])
 		wantError(sim.t, err, nil)
 		if len(lock.GetHolders()) == 0 {
 			continue
@@ -178,10 +179,10 @@ func (sim *simulation) revokeLeases() {
 		if sim.withProbability(0.7) {
 			token := client.Token(holder.Lease.Token)
 			sim.revoking(leaseID(lock.Name, token), force)
-			_, err = sim.admin.Revoke(sim.ctx, lock.Name, token, force)
+			_, err = admin.New(sim.admin).Revoke(sim.ctx, lock.Name, token, force)
 		} else {
 			sim.revoking(holder.Session.Id, force)
-			_, err = sim.admin.RevokeSession(sim.ctx, holder.Session.Id, force)
+			_, err = admin.New(sim.admin).RevokeSession(sim.ctx, holder.Session.Id, force)
 		}
 		sim.allow(err, client.ErrSessionNotFound)
 	}
@@ -367,7 +368,7 @@ func (w *worker) audit(s *client.Session) {
 	defer w.network.healed.Store(false)
 	deadline := time.Now().Add(3 * simTTL)
 	for {
-		state, err := w.admin.GetSession(w.ctx, s.ID())
+		state, err := admin.New(w.admin).GetSession(w.ctx, s.ID())
 		w.allow(err, client.ErrSessionNotFound)
 		if state.GetLeaseCount() == 0 && state.GetWaitingFor() == "" {
 			w.count("audits")

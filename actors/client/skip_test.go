@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -202,7 +203,7 @@ func TestHourlyTasksKeepRunningWhenTheirRecordsFillTheQuota(t *testing.T) {
 		c := newClient(t, transportOf(startEngineOn(t, newSystem(), actors.Config{Quota: quota})).RoundTrip)
 		usage := func() (percent int) {
 			bytes := 0
-			for lock, err := range c.StoredLocks(t.Context(), "") {
+			for lock, err := range admin.New(c).StoredLocks(t.Context(), "") {
 				check(t, err)
 				bytes += int(lock.StoredBytes)
 			}

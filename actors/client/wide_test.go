@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -106,7 +107,7 @@ func TestWideJobReportsItsLossBriefly(t *testing.T) {
 			return nil
 		},
 		"revoked": func(_ *spy, c *client.Client, g *client.Group) error {
-			_, err := c.RevokeSession(context.Background(), g.Session().ID(), true)
+			_, err := admin.New(c).RevokeSession(context.Background(), g.Session().ID(), true)
 			<-g.Context().Done()
 			return err
 		},

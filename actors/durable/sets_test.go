@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 )
 
@@ -51,7 +52,7 @@ func TestSetsAcrossLeaderChange(t *testing.T) {
 // checkLeases returns work that fails unless the service has both of its leases, and takes 5 s.
 func checkLeases(cl *client.Client) func(context.Context, *client.Group) error {
 	return func(ctx context.Context, g *client.Group) error {
-		session, err := cl.GetSession(ctx, g.Session().ID())
+		session, err := admin.New(cl).GetSession(ctx, g.Session().ID())
 		if err != nil || len(session.Leases) != 2 {
 			return fmt.Errorf("the service has %v: %w", session, err)
 		}

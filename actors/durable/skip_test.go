@@ -46,7 +46,7 @@ func launchTask(t *testing.T, cl *client.Client, claim client.Claim, work func()
 	systemOf(t).Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 		switch msg := ctx.Message().(type) {
 		case *actor.Started:
-			ctx.Spawn(actor.PropsFromProducer(jobactor.Run(cl, task)))
+			ctx.Spawn(jobactor.Props(cl, task))
 		case *jobactor.Done:
 			result <- msg.Err
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/asynkron/protoactor-go/router"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/job"
 )
@@ -334,8 +335,7 @@ func TestActorOnSynchronizedDispatcher(t *testing.T) {
 		p := h.newParent()
 		synchronized := actor.WithDispatcher(actor.NewSynchronizedDispatcher(1))
 		p.send(func(ctx actor.Context) {
-			producer := job.Run(h.Client, actorTask(actor.PropsFromFunc(idle, synchronized)))
-			pid := ctx.Spawn(actor.PropsFromProducer(producer, synchronized))
+			pid := ctx.Spawn(job.Props(h.Client, actorTask(actor.PropsFromFunc(idle, synchronized)), synchronized))
 			time.AfterFunc(time.Second, func() { h.System.Root.Stop(pid) })
 		})
 		wantError(t, p.result(), context.Canceled)
@@ -373,14 +373,14 @@ func TestPersistentActorRecoversInNextJob(t *testing.T) {
 		words := []string{"one", "two"}
 		for i, word := range words {
 			p.send(func(ctx actor.Context) {
-				_, err := ctx.SpawnNamed(actor.PropsFromProducer(job.Run(h.Client, task)), "journal")
+				_, err := ctx.SpawnNamed(job.Props(h.Client, task), "journal")
 				wantError(t, err, nil)
 			})
 			h.wantLock("L", "a")
 			h.System.Root.Send(child, wrapperspb.String(word))
 			wantEqual(t, "words", expect[string](p), strings.Join(words[:i+1], " "))
 
-			_, err := h.Client.Revoke(t.Context(), "L", client.Token(i+1), false)
+			_, err := admin.New(h.Client).Revoke(t.Context(), "L", client.Token(i+1), false)
 			check(t, err)
 			wantError(t, p.result(), client.ErrLeaseLost)
 		}
@@ -449,7 +449,7 @@ func TestJobDoesNotForwardItsOwnMessages(t *testing.T) {
 		parent := h.System.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 			switch ctx.Message().(type) {
 			case *actor.Started:
-				pid = ctx.Spawn(actor.PropsFromProducer(job.Run(h.Client, actorTask(actor.PropsFromFunc(idle)))))
+				pid = ctx.Spawn(job.Props(h.Client, actorTask(actor.PropsFromFunc(idle))))
 			case *actor.Touch:
 				touches.Add(1)
 			}

@@ -86,7 +86,7 @@ func TestWorkThatIgnoresTheTaskContextIsReported(t *testing.T) {
 			return nil
 		}}
 		system, log := newLoggingSystem()
-		system.Root.Spawn(actor.PropsFromProducer(job.Run(h.Client, task)))
+		system.Root.Spawn(job.Props(h.Client, task))
 		time.Sleep(2 * time.Minute)
 		wantEqual(t, "warnings", count(log, `a job is still running.* cause="shutdown`), 1)
 	})
@@ -142,6 +142,20 @@ func TestDrainLetsARestartedJobFinish(t *testing.T) {
 			}
 			return nil
 		}})
+		done := p.done()
+		check(t, done.Err)
+		wantEqual(t, "attempts", done.Attempts, 2)
+	})
+}
+
+func TestDrainLetsAJobFinishThatIsRestartedForASibling(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		waitCtx, drain := context.WithCancel(t.Context())
+		p := h.newParent()
+		pid := p.run(job.Task{Locks: claims("L"), WaitContext: waitCtx, Func: workFor(time.Minute)})
+		time.Sleep(time.Second)
+		drain()
+		h.restart(pid)
 		done := p.done()
 		check(t, done.Err)
 		wantEqual(t, "attempts", done.Attempts, 2)

@@ -2,11 +2,11 @@
 // work, because an actor must not block. Anywhere else, call [client.Client.Run], or
 // [client.Client.WithLock] for one lock. All three wait, start over and fail in the same way.
 //
-// A job is a child actor, created by [Run]. It acquires the locks of a [Task], does the work,
+// A job is a child actor, created by [Props]. It acquires the locks of a [Task], does the work,
 // releases the locks and sends [Done] to its parent:
 //
 //	case *actor.Started:
-//		pid := ctx.Spawn(actor.PropsFromProducer(job.Run(s.client, task)))
+//		pid := ctx.Spawn(job.Props(s.client, task))
 //		s.running[pid] = task
 //	case *job.Done:
 //		s.record(s.running[msg.PID], msg.Err)

@@ -12,7 +12,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/job"
 )
 
-func ExampleRun() {
+func ExampleProps() {
 	system := actor.NewActorSystem()
 	engine, err := actors.Start(system, actors.Config{TokenFloor: actors.AutoTokenFloor})
 	if err != nil {
@@ -36,8 +36,7 @@ func ExampleRun() {
 	scheduler := system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 		switch msg := ctx.Message().(type) {
 		case *actor.Started:
-			producer := job.Run(engine.Client(), task)
-			ctx.Spawn(actor.PropsFromProducer(producer))
+			ctx.Spawn(job.Props(engine.Client(), task))
 		case *job.Done:
 			results <- msg
 		}
@@ -83,7 +82,7 @@ func ExampleTask_actor() {
 	scheduler := system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 		switch msg := ctx.Message().(type) {
 		case *actor.Started:
-			ctx.Spawn(actor.PropsFromProducer(job.Run(engine.Client(), task)))
+			ctx.Spawn(job.Props(engine.Client(), task))
 		case string:
 			fmt.Println(msg)
 		case *job.Done:

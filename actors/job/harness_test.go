@@ -10,6 +10,7 @@ import (
 
 	"github.com/asynkron/protoactor-go/actor"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/job"
 	"github.com/leasekeeper/lkactor/actors/locktest"
@@ -86,7 +87,7 @@ func inBubble(t *testing.T, test func(*testing.T, *harness)) {
 
 func (h *harness) lock(name string) *pb.Lock {
 	synctest.Wait()
-	lock, err := h.Client.GetLock(h.t.Context(), name)
+	lock, err := admin.New(h.Client).GetLock(h.t.Context(), name)
 	check(h.t, err)
 	return lock
 }
@@ -130,7 +131,7 @@ func (h *harness) newParent(opts ...actor.PropsOption) *parent {
 	receive := func(ctx actor.Context) {
 		switch msg := ctx.Message().(type) {
 		case job.Task:
-			props := actor.PropsFromProducer(job.Run(h.Client, msg))
+			props := job.Props(h.Client, msg)
 			ctx.Respond(ctx.Spawn(props))
 		case func(actor.Context):
 			msg(ctx)

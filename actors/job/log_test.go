@@ -12,6 +12,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 	"github.com/asynkron/protoactor-go/router"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/job"
 	"github.com/leasekeeper/lkactor/actors/testutil/logtest"
@@ -54,7 +55,7 @@ func TestJobLogsWhatNoParentWouldLearn(t *testing.T) {
 		},
 		"loss": {
 			func(h *harness, _ *client.Group) error {
-				_, err := h.Client.Revoke(context.Background(), "L", 1, true)
+				_, err := admin.New(h.Client).Revoke(context.Background(), "L", 1, true)
 				return err
 			},
 			[]string{`WARN msg="a lease was lost before its session was closed" job=a`, failed},
@@ -73,7 +74,7 @@ func TestJobLogsWhatNoParentWouldLearn(t *testing.T) {
 					task.Actor = nil
 					task.Func = func(_ context.Context, g *client.Group) error { return test.work(h, g) }
 				}
-				pid := system.Root.Spawn(actor.PropsFromProducer(job.Run(h.Client, task)))
+				pid := system.Root.Spawn(job.Props(h.Client, task))
 				time.Sleep(time.Second)
 				system.Root.Stop(pid)
 				time.Sleep(2 * time.Minute)
@@ -106,7 +107,7 @@ func TestWorkThatDoesNotStopIsReportedOnce(t *testing.T) {
 	stopJob := func(_ *harness, system *actor.ActorSystem, pid *actor.PID) { system.Root.Stop(pid) }
 	stopActor := func(_ *harness, system *actor.ActorSystem, pid *actor.PID) { system.Root.Stop(childOf(pid)) }
 	revoke := func(h *harness, _ *actor.ActorSystem, _ *actor.PID) {
-		_, _ = h.Client.Revoke(context.Background(), "L", 1, false)
+		_, _ = admin.New(h.Client).Revoke(context.Background(), "L", 1, false)
 		time.Sleep(4 * time.Second) // until the next keepalive
 	}
 	for name, test := range map[string]struct {
@@ -127,7 +128,7 @@ func TestWorkThatDoesNotStopIsReportedOnce(t *testing.T) {
 				system, log := newLoggingSystem()
 				test.task.Name = "a"
 				test.task.Locks = claims("K", "L", "M")
-				pid := system.Root.Spawn(actor.PropsFromProducer(job.Run(h.Client, test.task)))
+				pid := system.Root.Spawn(job.Props(h.Client, test.task))
 				time.Sleep(time.Hour + time.Second)
 				test.stop(h, system, pid)
 				time.Sleep(10*time.Second - time.Millisecond)
@@ -149,14 +150,14 @@ func TestWorkThatStopsInTimeIsNotReported(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		system, log := newLoggingSystem()
 		slow := actor.PropsFromFunc(on[*actor.Stopping](func(actor.Context) { time.Sleep(9 * time.Second) }))
-		pid := system.Root.Spawn(actor.PropsFromProducer(job.Run(h.Client, actorTask(slow))))
+		pid := system.Root.Spawn(job.Props(h.Client, actorTask(slow)))
 		synctest.Wait()
 		system.Root.Stop(pid)
 
 		// The end of one routee is not the end of the task.
 		routee := on[string](func(ctx actor.Context) { ctx.Stop(ctx.Self()) })
 		pool := actorTask(router.NewRoundRobinPool(2, actor.WithFunc(routee)))
-		pid = system.Root.Spawn(actor.PropsFromProducer(job.Run(h.Client, pool)))
+		pid = system.Root.Spawn(job.Props(h.Client, pool))
 		time.Sleep(time.Minute)
 		synctest.Wait() // unlike a sleep, this orders the send after the spawn
 		system.Root.Send(childOf(pid), "stop")
@@ -175,7 +176,7 @@ func TestWorkAfterTheReleaseOfItsGroupIsNotReported(t *testing.T) {
 			time.Sleep(time.Minute)
 			return err
 		}}
-		system.Root.Spawn(actor.PropsFromProducer(job.Run(h.Client, task)))
+		system.Root.Spawn(job.Props(h.Client, task))
 		time.Sleep(2 * time.Minute)
 		wantEqual(t, "warnings in "+log.String(), count(log, "WARN"), 0)
 	})
@@ -186,7 +187,7 @@ func TestRouterThatLeavesASlowRouteeIsReported(t *testing.T) {
 		system, log := newLoggingSystem()
 		slow := on[*actor.Stopping](func(actor.Context) { time.Sleep(time.Minute) })
 		pool := actorTask(router.NewRoundRobinPool(1, actor.WithFunc(slow)))
-		pid := system.Root.Spawn(actor.PropsFromProducer(job.Run(h.Client, pool)))
+		pid := system.Root.Spawn(job.Props(h.Client, pool))
 		synctest.Wait()
 		go system.Root.Stop(childOf(pid))
 		time.Sleep(2 * time.Minute)
@@ -204,7 +205,7 @@ func TestActorThatKeepsPanickingWhileStoppingIsReported(t *testing.T) {
 			}
 		}))
 		props := parentOf(faulty).Configure(actor.WithSupervisor(actor.NewRestartingStrategy()))
-		pid := system.Root.Spawn(actor.PropsFromProducer(job.Run(h.Client, actorTask(props))))
+		pid := system.Root.Spawn(job.Props(h.Client, actorTask(props)))
 		synctest.Wait()
 		system.Root.Stop(childOf(pid))
 		time.Sleep(11 * time.Second)
@@ -228,7 +229,7 @@ func TestVictimWarnsOnceAtItsTenthAbort(t *testing.T) {
 			_, err := g.Acquire(ctx, "B")
 			return err
 		}}
-		system.Root.Spawn(actor.PropsFromProducer(job.Run(h.Client, task)))
+		system.Root.Spawn(job.Props(h.Client, task))
 		for aborts := 1; aborts <= 25; aborts++ {
 			time.Sleep(6 * time.Second) // longer than the victim's pause
 			l, err := older.Acquire(t.Context(), "A")

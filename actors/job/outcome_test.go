@@ -10,6 +10,7 @@ import (
 
 	"github.com/asynkron/protoactor-go/actor"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/job"
 )
@@ -46,7 +47,7 @@ var outcomes = map[string]outcome{
 	"canceled while waiting": {before: holdL, matches: []error{context.Canceled}},
 	"lost": {
 		work: func(ctx context.Context, h *harness, _ *client.Group) error {
-			_, err := h.Client.Revoke(ctx, "L", 1, true)
+			_, err := admin.New(h.Client).Revoke(ctx, "L", 1, true)
 			return err
 		},
 		matches: []error{client.ErrLeaseLost},
@@ -115,7 +116,7 @@ var ways = map[string]func(context.Context, *harness, outcome, workFunc) (*clien
 		withoutGroup := func(ctx context.Context, _ *client.Lease) error { return work(ctx, nil) }
 		return nil, h.Client.WithLock(ctx, "L", withoutGroup, o.option)
 	},
-	"job.Run": func(ctx context.Context, h *harness, o outcome, work workFunc) (*client.Result, error) {
+	"job.Props": func(ctx context.Context, h *harness, o outcome, work workFunc) (*client.Result, error) {
 		p := h.newParent()
 		pid := p.run(job.Task{Locks: []client.Claim{client.Lock("L", o.option)}, Wait: o.wait, Func: work})
 		disarm := context.AfterFunc(ctx, func() { h.System.Root.Stop(pid) })

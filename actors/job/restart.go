@@ -12,7 +12,7 @@ import (
 // what it needs for that in the context.
 
 // A restartState is the part of an actor's state that survives restarts. It lives in the actor's
-// context, because one producer can serve several actors.
+// context, because one Props can serve several actors.
 type restartState struct {
 	stopping bool          // the job has received Stopping
 	reported bool          // the job has sent Done

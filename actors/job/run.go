@@ -22,10 +22,10 @@ const (
 	maxRestarts = 10
 )
 
-// Run returns a producer of actors that run t under its locks, send [Done] to their parent and
-// stop. Each actor calls [client.Client.Run], which describes how it waits and when it starts over.
-// Jobs that are spawned together start concurrently, so they reach a lock's queue in no particular
-// order.
+// Props returns the props of a job: an actor that runs t under its locks, sends [Done] to its
+// parent and stops. The actor calls [client.Client.Run], which describes how it waits and when it
+// starts over. Jobs that are spawned together start concurrently, so they reach a lock's queue in
+// no particular order.
 //
 // Stopping the actor cancels the work and waits for it to end. Only then do the locks pass on.
 // Closing c does the same, but waits only for a limited time. If the work is still running 10 s
@@ -37,13 +37,16 @@ const (
 // directive ends the job. Proto.Actor's default strategy restarts. After 10 restarts, another panic
 // ends the job without asking the supervisor, so the parent gets a result. If the supervisor
 // escalates, its own supervisor must restart or stop it: resuming it leaves the job suspended.
-func Run(c *client.Client, t Task) actor.Producer {
+//
+// The options are Proto.Actor's, such as middleware or a mailbox. To choose the job's supervisor,
+// pass [actor.WithSupervisor] to the props of its parent; here it has no effect.
+func Props(c *client.Client, t Task, opts ...actor.PropsOption) *actor.Props {
 	if t.Context == nil {
 		t.Context = context.Background()
 	}
 	t.Locks = slices.Clone(t.Locks)
 	t.Metadata = maps.Clone(t.Metadata)
-	return func() actor.Actor { return &jobActor{client: c, task: t} }
+	return actor.PropsFromProducer(func() actor.Actor { return &jobActor{client: c, task: t} }, opts...)
 }
 
 // Internal messages to a jobActor, apart from *child. Each restart creates a new incarnation of the

@@ -13,6 +13,7 @@ import (
 
 	"github.com/asynkron/protoactor-go/actor"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/job"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -123,9 +124,9 @@ func TestRunEndsAfterRevocationWhileWaiting(t *testing.T) {
 		h.hold("other", "B")
 		p := h.newParent()
 		p.run(job.Task{Name: "a", Locks: claims("A", "B"), Func: succeed})
-		b, err := h.Client.GetLock(t.Context(), "B")
+		b, err := admin.New(h.Client).GetLock(t.Context(), "B")
 		check(t, err)
-		_, err = h.Client.RevokeSession(t.Context(), b.Waiters[0].Session.Id, false)
+		_, err = admin.New(h.Client).RevokeSession(t.Context(), b.Waiters[0].Session.Id, false)
 		check(t, err)
 		wantError(t, p.result(), client.ErrRevoked)
 	})
@@ -345,11 +346,12 @@ func TestGoexitEndsJob(t *testing.T) {
 
 func TestRunWithoutParent(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
-		// The actors share a producer, but not their state.
-		producer := job.Run(h.Client, job.Task{Name: "a", Locks: claims("L"), Func: succeed})
+		task := job.Task{Name: "a", Locks: claims("L"), Func: succeed}
+		shared := job.Props(h.Client, task) // its actors must not share their state
 		for _, props := range []*actor.Props{
-			actor.PropsFromProducer(producer),
-			actor.PropsFromProducer(producer, actor.WithGuardian(actor.DefaultSupervisorStrategy())),
+			shared,
+			shared,
+			job.Props(h.Client, task, actor.WithGuardian(actor.DefaultSupervisorStrategy())),
 		} {
 			pid := h.System.Root.Spawn(props)
 			synctest.Wait()
@@ -357,7 +359,7 @@ func TestRunWithoutParent(t *testing.T) {
 			wantEqual(t, "alive", alive, false)
 		}
 		next := h.hold("next", "L")
-		wantEqual(t, "token", next.Token(), 3)
+		wantEqual(t, "token", next.Token(), 4)
 	})
 }
 
@@ -373,8 +375,7 @@ func TestStoppingParentCancelsNewJobs(t *testing.T) {
 			case *actor.Started, *job.Done:
 				if remaining > 0 {
 					remaining--
-					producer := job.Run(h.Client, task)
-					ctx.Spawn(actor.PropsFromProducer(producer))
+					ctx.Spawn(job.Props(h.Client, task))
 				}
 			}
 		}))
@@ -441,9 +442,9 @@ func TestRunOnSynchronizedDispatcher(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
 		p.send(func(ctx actor.Context) {
-			producer := job.Run(h.Client, job.Task{Name: "a", Locks: claims("L"), Func: workFor(time.Second)})
+			task := job.Task{Name: "a", Locks: claims("L"), Func: workFor(time.Second)}
 			dispatcher := actor.NewSynchronizedDispatcher(1)
-			props := actor.PropsFromProducer(producer, actor.WithDispatcher(dispatcher))
+			props := job.Props(h.Client, task, actor.WithDispatcher(dispatcher))
 			ctx.Spawn(props)
 		})
 		check(t, p.result())
@@ -454,7 +455,7 @@ func TestRunReportsForcedRevocationBetweenKeepAlives(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
 		work := func(ctx context.Context, g *client.Group) error {
-			_, err := h.Client.Revoke(ctx, "L", g.Lease("L").Token(), true)
+			_, err := admin.New(h.Client).Revoke(ctx, "L", g.Lease("L").Token(), true)
 			return err
 		}
 		p.run(job.Task{Name: "a", Locks: claims("L"), Func: work})
@@ -587,12 +588,12 @@ func TestRunCopiesLocksAndMetadata(t *testing.T) {
 		task := job.Task{Name: "a", Locks: locks, Func: workFor(time.Minute)}
 		task.Metadata = map[string]string{"team": "etl"}
 		task.TTL = time.Hour
-		producer := job.Run(h.Client, task)
+		props := job.Props(h.Client, task)
 		task.Metadata["team"] = "changed"
 		locks[0] = client.Lock("changed")
 
 		p := h.newParent()
-		p.send(func(ctx actor.Context) { ctx.Spawn(actor.PropsFromProducer(producer)) })
+		p.send(func(ctx actor.Context) { ctx.Spawn(props) })
 		wantEqual(t, "metadata", h.lock("B").Holders[0].Session.Metadata["team"], "etl")
 		wantEqual(t, "TTL", h.lock("B").Holders[0].Lease.Remaining.AsDuration(), time.Hour)
 		check(t, p.result())
@@ -613,14 +614,14 @@ func TestWaitCoversTheWholeWaitButNotTheWork(t *testing.T) {
 		},
 		"a new session": {
 			func(h *harness, _ *client.Lease) {
-				_, _ = h.Client.RevokeSession(context.Background(), h.lock("A").Waiters[0].Session.Id, true)
+				_, _ = admin.New(h.Client).RevokeSession(context.Background(), h.lock("A").Waiters[0].Session.Id, true)
 			},
 			client.ErrLocked, time.Minute,
 		},
 		"the work": {
 			func(h *harness, _ *client.Lease) {
 				for _, lock := range []string{"A", "B"} {
-					_, _ = h.Client.Revoke(context.Background(), lock, 1, true)
+					_, _ = admin.New(h.Client).Revoke(context.Background(), lock, 1, true)
 				}
 			},
 			nil, time.Hour/2 + 30*time.Second,
@@ -666,7 +667,7 @@ func TestRunPausesBeforeItReplacesASession(t *testing.T) {
 			other := h.hold("other", "L")
 			p := h.newParent()
 			pid := p.run(job.Task{Name: "a", Locks: claims("L"), Func: succeed})
-			_, err := h.Client.RevokeSession(t.Context(), h.lock("L").Waiters[0].Session.Id, true)
+			_, err := admin.New(h.Client).RevokeSession(t.Context(), h.lock("L").Waiters[0].Session.Id, true)
 			check(t, err)
 			check(t, other.Release(t.Context()))
 			synctest.Wait()
@@ -692,7 +693,7 @@ func TestFuncIsNotRepeatedAfterItsSessionHasEnded(t *testing.T) {
 			_, err := g.Acquire(ctx, "L")
 			return err
 		}})
-		_, err := h.Client.RevokeSession(t.Context(), h.lock("L").Waiters[0].Session.Id, true)
+		_, err := admin.New(h.Client).RevokeSession(t.Context(), h.lock("L").Waiters[0].Session.Id, true)
 		check(t, err)
 		wantError(t, p.result(), client.ErrSessionNotFound)
 	})
@@ -731,7 +732,7 @@ func TestFinishedJobDoesNotWaitForItsParentAgain(t *testing.T) {
 		parent := h.System.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 			switch ctx.Message().(type) {
 			case *actor.Started:
-				pid = ctx.Spawn(actor.PropsFromProducer(job.Run(h.Client, job.Task{Name: "a", Func: succeed})))
+				pid = ctx.Spawn(job.Props(h.Client, job.Task{Name: "a", Func: succeed}))
 			case *job.Done:
 				time.Sleep(time.Second) // the job's Touch arrives
 				ctx.Send(ctx.Self(), "work")
@@ -863,7 +864,7 @@ func TestEndOfAnEarlierRunDoesNotEndTheNext(t *testing.T) {
 		}
 		p := h.newParent()
 		p.send(func(ctx actor.Context) {
-			pid := ctx.Spawn(actor.PropsFromProducer(job.Run(h.Client, task), actor.WithReceiverMiddleware(busy)))
+			pid := ctx.Spawn(job.Props(h.Client, task, actor.WithReceiverMiddleware(busy)))
 			ctx.Send(pid, "pause")
 			time.AfterFunc(2*time.Second, func() { h.restart(pid) })
 		})
@@ -884,7 +885,7 @@ func TestVictimReplacesASessionThatEndsWhileItWaitsAgain(t *testing.T) {
 			}})
 		}
 		time.Sleep(10 * time.Second)
-		_, err := h.Client.RevokeSession(t.Context(), h.lock("B").Waiters[0].Session.Id, true)
+		_, err := admin.New(h.Client).RevokeSession(t.Context(), h.lock("B").Waiters[0].Session.Id, true)
 		check(t, err)
 		check(t, p.result())
 		check(t, p.result())
@@ -956,7 +957,7 @@ func TestDoneCountsAcrossRestartsAndSessions(t *testing.T) {
 		time.Sleep(time.Minute)
 		h.restart(pid)
 		time.Sleep(time.Minute)
-		_, err := h.Client.RevokeSession(t.Context(), h.lock("L").Waiters[0].Session.Id, true)
+		_, err := admin.New(h.Client).RevokeSession(t.Context(), h.lock("L").Waiters[0].Session.Id, true)
 		check(t, err)
 		time.Sleep(time.Minute)
 		check(t, other.Release(t.Context()))
@@ -1019,7 +1020,7 @@ func TestJobCannotHideALossByReleasingTheLease(t *testing.T) {
 				task.Locks = claims("L")
 				p := h.newParent()
 				p.run(task)
-				_, err := h.Client.Revoke(t.Context(), "L", 1, false)
+				_, err := admin.New(h.Client).Revoke(t.Context(), "L", 1, false)
 				check(t, err)
 				wantError(t, p.result(), client.ErrRevoked)
 			})

@@ -16,6 +16,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 	"github.com/asynkron/protoactor-go/router"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/job"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -140,7 +141,7 @@ func simulate(h *harness, style string, seed uint64) (victims int) {
 		p := sim.newPlan(fmt.Sprintf("seed-%d/job-%d", seed, i), random)
 		plans[p.name] = p
 	}
-	revision, err := h.Client.Revision(t.Context())
+	revision, err := admin.New(h.Client).Revision(t.Context())
 	check(t, err)
 
 	results := make(chan *job.Done, 2*simJobs)
@@ -149,7 +150,7 @@ func simulate(h *harness, style string, seed uint64) (victims int) {
 		switch msg := ctx.Message().(type) {
 		case *actor.Started:
 			for _, p := range plans {
-				props := actor.PropsFromProducer(p.producer(style))
+				props := p.job(style)
 				pid := ctx.Spawn(props)
 				p.injectFaults(&faults, pid)
 			}
@@ -175,7 +176,7 @@ func simulate(h *harness, style string, seed uint64) (victims int) {
 	faults.Wait()
 	time.Sleep(10 * simTTL)
 	wantEqual(t, "further results", len(results), 0)
-	for session, err := range h.Client.Sessions(t.Context(), "") {
+	for session, err := range admin.New(h.Client).Sessions(t.Context(), "") {
 		t.Errorf("session %v leaked (error %v)", session, err)
 	}
 	return sim.countVictims(revision)
@@ -184,7 +185,7 @@ func simulate(h *harness, style string, seed uint64) (victims int) {
 func (s *simulation) countVictims(after uint64) (victims int) {
 	ctx, cancel := context.WithTimeout(s.t.Context(), time.Second)
 	defer cancel()
-	for event := range s.Client.Watch(ctx, &pb.WatchRequest{AfterRevision: &after}) {
+	for event := range admin.New(s.Client).Watch(ctx, &pb.WatchRequest{AfterRevision: &after}) {
 		if event.GetType() == pb.EventType_EVENT_TYPE_DEADLOCK {
 			victims++
 		}
@@ -311,7 +312,7 @@ func (p *plan) panicOnce() {
 	}
 }
 
-func (p *plan) producer(style string) actor.Producer {
+func (p *plan) job(style string) *actor.Props {
 	task := job.Task{Name: p.name, TTL: simTTL}
 	for _, s := range p.locks[:p.declared] {
 		task.Locks = append(task.Locks, client.Lock(s.lock, s.option()))
@@ -321,7 +322,7 @@ func (p *plan) producer(style string) actor.Producer {
 	} else {
 		task.Actor = func(g *client.Group) *actor.Props { return p.props(g, style == "router") }
 	}
-	return job.Run(p.Client, task)
+	return job.Props(p.Client, task)
 }
 
 func (p *plan) run(ctx context.Context, g *client.Group) error {

@@ -96,7 +96,7 @@ func (t *Task) validate() error {
 	return nil
 }
 
-// Done is the result of a job created by [Run]. The job's parent receives exactly one, after the
+// Done is the result of a job created by [Props]. The job's parent receives exactly one, after the
 // locks have been released, even if the job is stopped. It arrives before the job's Terminated
 // message, unless the job is stopped while its parent is blocked for over a second. To keep that
 // order, the job sends an [actor.Touch] after Done, which the parent can ignore.

@@ -12,6 +12,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/job"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -44,7 +45,7 @@ func TestTransportLogsLongWaitToItsSystem(t *testing.T) {
 		work := func(context.Context, *client.Group) error { return nil }
 		task := job.Task{Name: "report", Locks: claims("L"), Func: work}
 		check(t, c.WithLock(t.Context(), "L", func(context.Context, *client.Lease) error {
-			system.Root.Spawn(actor.PropsFromProducer(job.Run(c, task)))
+			system.Root.Spawn(job.Props(c, task))
 			time.Sleep(4 * time.Second)
 			return nil
 		}))
@@ -78,7 +79,7 @@ func TestTransportRetriesAnEngineThatRestarts(t *testing.T) {
 			}
 		}))
 		c := client.New(job.NewTransport(h.System, engine))
-		_, err := c.GetLock(t.Context(), "L")
+		_, err := admin.New(c).GetLock(t.Context(), "L")
 		check(t, err)
 	})
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 )
 
@@ -56,7 +57,7 @@ func Run(t *testing.T, test func(t *testing.T, env *Env)) {
 		network := newNetwork(engine.Transport())
 		env := &Env{System: system, Client: client.New(network), network: network}
 		t.Cleanup(func() {
-			env.checkLeaks(t, engine.Client())
+			env.checkLeaks(t, admin.New(engine.Client()))
 			env.stop(t, engine)
 		})
 		test(t, env)
@@ -75,7 +76,7 @@ func (e *Env) Disconnect(name string) { e.network.setDisconnected(name, true) }
 // Reconnect undoes [Env.Disconnect]. A session that has not expired continues.
 func (e *Env) Reconnect(name string) { e.network.setDisconnected(name, false) }
 
-func (e *Env) checkLeaks(t *testing.T, c *client.Client) {
+func (e *Env) checkLeaks(t *testing.T, c *admin.Client) {
 	synctest.Wait()
 	for _, name := range e.network.reconnectAll() {
 		t.Errorf("locktest: no session was named %q, so disconnecting it had no effect", name)

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/bench/internal/harness"
 )
@@ -69,7 +70,7 @@ func (w *workload) readOrWrite(ctx context.Context, c *client.Client, s *client.
 	if err != nil {
 		return err
 	}
-	if state, err := c.GetLock(ctx, lock); err == nil && state.HolderCount > 1 {
+	if state, err := admin.New(c).GetLock(ctx, lock); err == nil && state.HolderCount > 1 {
 		w.count(sharedJobs)
 	}
 	return w.work(ctx, l, true, rand.N(maxSharedWork))

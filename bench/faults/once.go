@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/bench/internal/harness"
 )
@@ -103,7 +104,7 @@ func (t *testbed) killAllWhileRecording(ctx context.Context, m *harness.Member) 
 // awaitCompetition waits until one job is working and the other is queued.
 func (v *onceValue) awaitCompetition(ctx context.Context, c *client.Client) error {
 	return harness.Retry(ctx, func(ctx context.Context) error {
-		lock, err := c.GetLock(ctx, v.lock)
+		lock, err := admin.New(c).GetLock(ctx, v.lock)
 		if err == nil && (v.runs.Load() == 0 || lock.WaiterCount == 0) {
 			return fmt.Errorf("the jobs of the %s client do not compete for %s", v.client, v.lock)
 		}

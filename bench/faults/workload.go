@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/bench/internal/harness"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
@@ -100,7 +101,7 @@ func startWorkload(ctx context.Context, binary string, cluster *harness.Cluster,
 		w.repeat(ctx, 5*maxPause, func() {
 			w.job(ctx, jobClient{"JSON", viaJSON.start}, w.pickLock(), expiringTTL, forever)
 		})
-		w.repeat(ctx, maxStorePause, func() { w.useStore(ctx, goClient) })
+		w.repeat(ctx, maxStorePause, func() { w.useStore(ctx, goStore{goClient}) })
 		w.startModes(ctx, goClient, m.Name)
 		// This client never fails over, so it keeps asking a former leader.
 		pinned := &jsonClient{endpoints: endpoints[:1]}
@@ -185,6 +186,13 @@ func (w *workload) hold(
 		w.recordHold(lock, hold{client: client, token: token, start: granted, end: valid})
 	}
 	return err
+}
+
+// A goStore makes the Go client a store.
+type goStore struct{ *client.Client }
+
+func (s goStore) GetLock(ctx context.Context, lock string) (*pb.Lock, error) {
+	return admin.New(s.Client).GetLock(ctx, lock)
 }
 
 // useStore makes one request that needs no session.

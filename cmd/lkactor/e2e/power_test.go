@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
@@ -316,7 +317,7 @@ func (l *ledger) checkLeases(endpoints []string) {
 	defer c.Close()
 
 	found := make(map[string]int64)
-	for lock, err := range c.Locks(ctx, "") {
+	for lock, err := range admin.New(c).Locks(ctx, "") {
 		check(l.t, err)
 		for _, holder := range lock.Holders {
 			found[lock.Name] = holder.Lease.Token

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -126,7 +127,7 @@ func TestRunWithBlockedStderr(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	c := dial(t, client.Config{Endpoints: []string{address}})
-	for e, err := range c.Watch(ctx, &pb.WatchRequest{AfterRevision: new(uint64(0))}) {
+	for e, err := range admin.New(c).Watch(ctx, &pb.WatchRequest{AfterRevision: new(uint64(0))}) {
 		check(t, err)
 		if e.Type == pb.EventType_EVENT_TYPE_SESSION_ENDED && e.Session.Name == "impatient" {
 			break

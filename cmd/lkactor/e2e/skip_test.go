@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 )
 
@@ -24,7 +25,7 @@ import (
 func awaitWaiters(t *testing.T, c *client.Client, n int) {
 	t.Helper()
 	await(t, fmt.Sprintf("^%d$", n), func() string {
-		lock, _ := c.GetLock(t.Context(), "a")
+		lock, _ := admin.New(c).GetLock(t.Context(), "a")
 		return fmt.Sprint(lock.GetWaiterCount())
 	})
 }
@@ -185,7 +186,7 @@ func TestSkippingAcrossLeaderChange(t *testing.T) {
 			command := fmt.Sprintf("lkactor run --lock a --ttl 5m --name %d %s -- sh -ec '%s' %[1]d", i, flags(i), script)
 			started = append(started, c.start(command))
 			await(t, fmt.Sprintf("^%d$", i), func() (last string) {
-				lock, _ := observer.GetLock(t.Context(), "a")
+				lock, _ := admin.New(observer).GetLock(t.Context(), "a")
 				for _, waiter := range lock.GetWaiters() {
 					last = waiter.Session.Name
 				}
@@ -193,18 +194,18 @@ func TestSkippingAcrossLeaderChange(t *testing.T) {
 			})
 		}
 
-		before, err := observer.GetLock(t.Context(), "a")
+		before, err := admin.New(observer).GetLock(t.Context(), "a")
 		check(t, err)
 		holder.stdin.Close()
 		await(t, "true", func() string {
-			lock, _ := observer.GetLock(t.Context(), "a")
+			lock, _ := admin.New(observer).GetLock(t.Context(), "a")
 			return fmt.Sprint(lock.GetLastToken() > before.LastToken)
 		})
 		c.running[leader].kill()
 		for _, job := range started {
 			codes = append(codes, job.wait())
 		}
-		after, err := observer.GetLock(t.Context(), "a")
+		after, err := admin.New(observer).GetLock(t.Context(), "a")
 		check(t, err)
 		if got := after.LastToken - before.LastToken; got != grants {
 			t.Errorf("with %s, there were %d grants, want %d", flags(0), got, grants)
@@ -288,9 +289,9 @@ func killAtStep(sh *shell, c *client.Client, address string, step int, arrives b
 	})
 	check(t, session.Close())
 	killed := victim.wait() != 0
-	for s, err := range c.Sessions(t.Context(), "victim") { // instead of waiting for the TTL
+	for s, err := range admin.New(c).Sessions(t.Context(), "victim") { // instead of waiting for the TTL
 		check(t, err)
-		_, _ = c.RevokeSession(t.Context(), s.Info.Id, true) // a late request may have closed it
+		_, _ = admin.New(c).RevokeSession(t.Context(), s.Info.Id, true) // a late request may have closed it
 	}
 
 	if code := older.wait(); code != 0 && (code != 75 || !asked.Load()) {

@@ -15,6 +15,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 )
 
@@ -81,14 +82,14 @@ func testLossOfLeader(t *testing.T, withEtcd bool) {
 	h.submit(submitter, "second")
 
 	// A monitor that loses its lease becomes a standby again.
-	_, err := h.client.Revoke(h.ctx, "monitor", monitor.token, false)
+	_, err := admin.New(h.client).Revoke(h.ctx, "monitor", monitor.token, false)
 	h.must(err)
 	h.awaitMonitor(monitor.token)
 
 	// A node that is asked to stop leaves no session to expire.
 	h.must(h.processes[victim].Process.Signal(syscall.SIGTERM))
 	h.must(h.processes[victim].Wait())
-	for session, err := range h.client.Sessions(h.ctx, "") {
+	for session, err := range admin.New(h.client).Sessions(h.ctx, "") {
 		h.must(err)
 		if strings.HasSuffix(session.Info.Name, "@"+victim) {
 			t.Errorf("session %s is still open", session.Info.Name)
@@ -121,7 +122,7 @@ type holder struct {
 // holders returns the holders of the locks with a prefix, by lock.
 func (h *harness) holders(prefix string) map[string]holder {
 	all := map[string]holder{}
-	for lock, err := range h.client.Locks(h.ctx, prefix) {
+	for lock, err := range admin.New(h.client).Locks(h.ctx, prefix) {
 		h.must(err)
 		for _, held := range lock.Holders {
 			job, node, _ := strings.Cut(held.Session.Name, "@")
@@ -165,7 +166,7 @@ func (h *harness) checkFinished(lock string, old holder, wantNewLease bool) {
 	if writer != old.job {
 		h.Errorf("%s was written by %q, want %q", lock, writer, old.job)
 	}
-	state, err := h.client.GetLock(h.ctx, lock)
+	state, err := admin.New(h.client).GetLock(h.ctx, lock)
 	h.must(err)
 	hasNewLease := client.Token(state.LastToken) > old.token
 	if hasNewLease != wantNewLease {
@@ -179,7 +180,7 @@ func (h *harness) awaitMonitor(previous client.Token) (monitor holder) {
 	h.Helper()
 	h.await("a new monitor and its standbys", func() bool {
 		monitor = h.holders("monitor")["monitor"]
-		state, err := h.client.GetLock(h.ctx, "monitor")
+		state, err := admin.New(h.client).GetLock(h.ctx, "monitor")
 		h.must(err)
 		return monitor.token > previous && len(state.Waiters) == len(h.processes)-1
 	})

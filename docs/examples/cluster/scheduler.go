@@ -66,7 +66,7 @@ func (g *grain) Receive(ctx actor.Context) {
 	case *wrapperspb.StringValue:
 		if !g.started {
 			g.started = true
-			ctx.Spawn(actor.PropsFromProducer(job.Run(g.locks, newTask(g.locks, g.name, msg.Value))))
+			ctx.Spawn(job.Props(g.locks, newTask(g.locks, g.name, msg.Value)))
 		}
 		ctx.Respond(wrapperspb.Bool(g.finished))
 	case *job.Done:
@@ -89,7 +89,7 @@ func newTask(locks *client.Client, name, tables string) job.Task {
 	run := func(ctx context.Context, g *client.Group) error {
 		for table := range strings.FieldsSeq(tables) {
 			if _, err := g.Acquire(ctx, table); err != nil {
-				return err // after a deadlock, job.Run calls this function again
+				return err // after a deadlock, the job calls this function again
 			}
 		}
 		for table := range strings.FieldsSeq(tables) {
@@ -117,7 +117,7 @@ func (s *standby) Receive(ctx actor.Context) {
 		if !s.stopping {
 			locks := []client.Claim{client.Lock("monitor")}
 			task := job.Task{Name: "monitor@" + *self, Locks: locks, Actor: s.monitor}
-			ctx.Spawn(actor.PropsFromProducer(job.Run(s.locks, task)))
+			ctx.Spawn(job.Props(s.locks, task))
 		}
 	case *job.Done: // the monitor has stopped or lost its lease, so queue again after a pause
 		ctx.SetReceiveTimeout(time.Second) // it fires once

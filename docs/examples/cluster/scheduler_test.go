@@ -7,6 +7,7 @@ import (
 
 	"github.com/asynkron/protoactor-go/actor"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/job"
 	"github.com/leasekeeper/lkactor/actors/locktest"
@@ -21,7 +22,7 @@ func TestBurstRunsFewJobsAtOnce(t *testing.T) {
 			case *actor.Started:
 				for name, tables := range burst {
 					task := newTask(env.Client, name, "gate"+tables)
-					ctx.Spawn(actor.PropsFromProducer(job.Run(env.Client, task)))
+					ctx.Spawn(job.Props(env.Client, task))
 				}
 			case *job.Done:
 				results <- msg
@@ -30,7 +31,7 @@ func TestBurstRunsFewJobsAtOnce(t *testing.T) {
 		err := env.Client.WithLock(t.Context(), "gate", func(ctx context.Context, _ *client.Lease) error {
 			env.System.Root.Spawn(scheduler)
 			time.Sleep(time.Minute)
-			gate, err := env.Client.GetLock(ctx, "gate")
+			gate, err := admin.New(env.Client).GetLock(ctx, "gate")
 			if got := uint(gate.GetWaiterCount()); got != *running {
 				t.Errorf("%d jobs have begun their work, want %d", got, *running)
 			}

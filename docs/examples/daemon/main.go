@@ -143,5 +143,5 @@ func (s *scheduler) spawn(
 ) {
 	task := job.Task{Name: name, Locks: []client.Claim{lock}, TTL: *ttl, Metadata: s.labels, Func: work}
 	task.WaitContext = s.waitCtx
-	ctx.Spawn(actor.PropsFromProducer(job.Run(s.client, task)))
+	ctx.Spawn(job.Props(s.client, task))
 }

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 )
 
@@ -61,7 +62,7 @@ func startDaemon(t *testing.T, dir string) *daemon {
 	check(t, err)
 	t.Cleanup(func() { d.client.Close() })
 	for range time.Tick(10 * time.Millisecond) {
-		lock, err := d.client.GetLock(ctx, "tables/orders")
+		lock, err := admin.New(d.client).GetLock(ctx, "tables/orders")
 		check(t, err)
 		if lock.WaiterCount > 0 {
 			break

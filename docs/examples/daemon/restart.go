@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 )
 
@@ -31,7 +32,8 @@ func replacePreviousRun(ctx context.Context, c *client.Client, dir string) (runI
 	}
 	var revocations errgroup.Group
 	revocations.SetLimit(maxRevoking)
-	for session, err := range c.Sessions(ctx, "") {
+	operator := admin.New(c)
+	for session, err := range operator.Sessions(ctx, "") {
 		if err != nil {
 			return "", errors.Join(err, revocations.Wait())
 		}
@@ -39,7 +41,7 @@ func replacePreviousRun(ctx context.Context, c *client.Client, dir string) (runI
 			continue
 		}
 		revocations.Go(func() error {
-			_, err := c.RevokeSession(ctx, session.Info.Id, true)
+			_, err := operator.RevokeSession(ctx, session.Info.Id, true)
 			if errors.Is(err, client.ErrSessionNotFound) {
 				return nil
 			}

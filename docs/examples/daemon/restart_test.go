@@ -16,6 +16,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/durable"
 	"github.com/leasekeeper/lkactor/actors/job"
@@ -52,7 +53,7 @@ func newRun(t *testing.T, c *client.Client, dir string) (runID string) {
 func wantSessions(t *testing.T, c *client.Client, want ...string) {
 	t.Helper()
 	var got []string
-	for session, err := range c.Sessions(t.Context(), "") {
+	for session, err := range admin.New(c).Sessions(t.Context(), "") {
 		check(t, err)
 		got = append(got, session.Info.Name)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/durable"
 	"github.com/leasekeeper/lkactor/actors/job"
@@ -40,7 +41,7 @@ func wantSuccesses(t *testing.T, results []*job.Done, count int) {
 
 func countSessions(t *testing.T, c *client.Client) (open, holding int) {
 	t.Helper()
-	for session, err := range c.Sessions(t.Context(), "") {
+	for session, err := range admin.New(c).Sessions(t.Context(), "") {
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -62,7 +63,7 @@ func TestWaiterHoldsNoSlot(t *testing.T) {
 			err := env.Client.WithLock(t.Context(), "tables/a", func(ctx context.Context, _ *client.Lease) error {
 				go func() { results <- runAll(t.Context(), env.System, env.Client, []job.Task{task}) }()
 				time.Sleep(time.Minute)
-				state, err := env.Client.GetLock(ctx, pool)
+				state, err := admin.New(env.Client).GetLock(ctx, pool)
 				if state.GetHolderCount() != 0 {
 					t.Errorf("%s has %d holders, want none", pool, state.GetHolderCount())
 				}

@@ -95,7 +95,7 @@ func (s *scheduler) Receive(ctx actor.Context) {
 
 func (s *scheduler) spawn(ctx actor.Context, task job.Task) *actor.PID {
 	task.WaitContext = s.waitCtx
-	pid := ctx.Spawn(actor.PropsFromProducer(job.Run(s.client, task)))
+	pid := ctx.Spawn(job.Props(s.client, task))
 	s.jobs[pid] = task
 	return pid
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/job"
 	"github.com/leasekeeper/lkactor/actors/locktest"
@@ -72,7 +73,7 @@ func TestDrain(t *testing.T) {
 		work, took time.Duration
 		want       tally
 	}{
-		"running jobs finish":   {15 * time.Second, 15 * time.Second, tally{finished: 3, neverRan: 5000}},
+		"running jobs finish":   {8 * time.Second, 8 * time.Second, tally{finished: 3, neverRan: 5000}},
 		"the grace period ends": {time.Hour, time.Second + gracePeriod, tally{interrupted: 3, neverRan: 5000}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -151,7 +152,7 @@ func TestShutdownStartsNoWaitingJob(t *testing.T) {
 
 func awaitWaiters(t *testing.T, c *client.Client, n int) {
 	for {
-		pool, err := c.GetLock(t.Context(), "pool")
+		pool, err := admin.New(c).GetLock(t.Context(), "pool")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -176,7 +177,7 @@ func TestExportsShareThreeConnections(t *testing.T) {
 
 func TestPausedPoolBlocksNoOtherJob(t *testing.T) {
 	locktest.Run(t, func(t *testing.T, env *locktest.Env) {
-		if _, err := env.Client.SetPoolSize(t.Context(), "paused", 0, true); err != nil {
+		if _, err := admin.New(env.Client).SetPoolSize(t.Context(), "paused", 0, true); err != nil {
 			t.Fatal(err)
 		}
 		tasks := slices.Repeat([]job.Task{poolTask("paused", sleep(0))}, 2000)

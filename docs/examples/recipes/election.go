@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 )
 
@@ -29,7 +30,7 @@ var ErrNoLeader = errors.New("no leader")
 
 // Leader returns the address of the current leader, or ErrNoLeader.
 func Leader(ctx context.Context, c *client.Client, lock string) (string, error) {
-	state, err := c.GetLock(ctx, lock)
+	state, err := admin.New(c).GetLock(ctx, lock)
 	if err != nil {
 		return "", err
 	}

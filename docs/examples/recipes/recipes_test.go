@@ -14,6 +14,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 )
 
@@ -100,7 +101,7 @@ func TestFollowersFindTheLeader(t *testing.T) {
 		check(t, <-results)
 		wantLeader("b:80")
 
-		_, err := c.Revoke(t.Context(), "leader", 2, false)
+		_, err := admin.New(c).Revoke(t.Context(), "leader", 2, false)
 		check(t, err)
 		wantError(t, <-results, client.ErrLeaseLost)
 		wantLeader("c:80")

@@ -19,6 +19,7 @@ import (
 	"github.com/asynkron/protoactor-go/remote"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/job"
 )
@@ -97,7 +98,7 @@ func TestFrozenWorkerLosesItsLock(t *testing.T) {
 
 	// Freeze the worker once a keepalive has extended its lease.
 	for range time.Tick(10 * time.Millisecond) {
-		state, err := c.GetLock(ctx, "L")
+		state, err := admin.New(c).GetLock(ctx, "L")
 		check(t, err)
 		if len(state.Holders) == 0 {
 			t.Fatal("the worker has lost its lock while it was running")
@@ -107,26 +108,26 @@ func TestFrozenWorkerLosesItsLock(t *testing.T) {
 			break
 		}
 	}
-	revision, err := c.Revision(ctx)
+	revision, err := admin.New(c).Revision(ctx)
 	check(t, err)
 	freeze(t, worker.Process)
 	check(t, c.WithLock(ctx, "L", func(context.Context, *client.Lease) error { return nil }))
 
 	// The successor's session marks the time of the freeze on the engine's clock.
 	var frozen time.Time
-	var ended *client.Event
-	for event, err := range c.Watch(ctx, &client.WatchRequest{AfterRevision: &revision}) {
+	var ended *admin.Event
+	for event, err := range admin.New(c).Watch(ctx, &admin.WatchRequest{AfterRevision: &revision}) {
 		check(t, err)
-		if event.Type == client.EventSessionOpened {
+		if event.Type == admin.EventSessionOpened {
 			frozen = event.Time.AsTime()
-		} else if event.Lock == "L" && event.Type == client.EventLeaseEnded {
+		} else if event.Lock == "L" && event.Type == admin.EventLeaseEnded {
 			ended = event
-		} else if event.Lock == "L" && event.Type == client.EventGranted {
+		} else if event.Lock == "L" && event.Type == admin.EventGranted {
 			break
 		}
 	}
 	held := ended.GetTime().AsTime().Sub(frozen)
-	if ended.GetCause() != client.CauseSessionExpired || held > ttl {
+	if ended.GetCause() != admin.CauseSessionExpired || held > ttl {
 		t.Errorf("got %v after %v, want the session to expire within %v", ended, held, ttl)
 	}
 }

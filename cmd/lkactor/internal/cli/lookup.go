@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -16,14 +17,15 @@ import (
 // service lists only the first few holders and waiters of each, so ListLocks fetches a lock with
 // more of them again by itself.
 func ListLocks(ctx context.Context, c *client.Client, prefix string, onlyContended bool) ([]*pb.Lock, error) {
-	list := c.Locks
+	operator := admin.New(c)
+	list := operator.Locks
 	if onlyContended {
-		list = c.ContendedLocks
+		list = operator.ContendedLocks
 	}
 	var locks []*pb.Lock
 	for lock, err := range list(ctx, prefix) {
 		if err == nil && Unlisted(lock) > 0 {
-			lock, err = c.GetLock(ctx, lock.Name)
+			lock, err = operator.GetLock(ctx, lock.Name)
 		}
 		if err != nil {
 			return nil, err
@@ -41,7 +43,7 @@ func Unlisted(lock *pb.Lock) int {
 // FindSessions returns the session with the given ID, or else all sessions with that name. If it
 // finds none and searchLocks is set, it continues with findSessionsByLock.
 func FindSessions(ctx context.Context, c *client.Client, idOrName string, searchLocks bool) ([]*pb.Session, error) {
-	session, err := c.GetSession(ctx, idOrName)
+	session, err := admin.New(c).GetSession(ctx, idOrName)
 	if err == nil {
 		return []*pb.Session{session}, nil
 	}
@@ -50,7 +52,7 @@ func FindSessions(ctx context.Context, c *client.Client, idOrName string, search
 	}
 
 	var named []*pb.Session
-	for session, err := range c.Sessions(ctx, idOrName) {
+	for session, err := range admin.New(c).Sessions(ctx, idOrName) {
 		if err != nil {
 			return nil, err
 		}
@@ -89,7 +91,7 @@ func findSessionsByLock(ctx context.Context, c *client.Client, name string) ([]*
 
 	var found []*pb.Session
 	for _, id := range slices.Sorted(maps.Keys(ids)) {
-		session, err := c.GetSession(ctx, id)
+		session, err := admin.New(c).GetSession(ctx, id)
 		if IsGone(err) {
 			continue
 		}

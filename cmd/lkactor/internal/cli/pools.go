@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -32,7 +33,7 @@ var PoolTable = Table[*pb.Lock]{
 // ListPools returns the locks that start with prefix and have a stored size.
 func ListPools(ctx context.Context, c *client.Client, prefix string) ([]*pb.Lock, error) {
 	var pools []*pb.Lock
-	for lock, err := range c.ResizedPools(ctx, prefix) {
+	for lock, err := range admin.New(c).ResizedPools(ctx, prefix) {
 		if err != nil {
 			return nil, err
 		}

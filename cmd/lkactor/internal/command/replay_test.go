@@ -13,12 +13,12 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/oplog"
 )
 
-// compareRunWithReplay fails unless actors.Run returns the results or the error that replay prints
-// for log. It returns the error from Run.
+// compareRunWithReplay fails unless actors.ReplayArray returns the results or the error that replay
+// prints for log. It returns the error from Run.
 func compareRunWithReplay(t *testing.T, log string) error {
 	t.Helper()
 	code, stdout, stderr := invoke(t, []string{"replay", "--format", "array", "-"}, strings.NewReader(log))
-	results, err := actors.Run(t.Context(), nil, []byte(log))
+	results, err := actors.ReplayArray(t.Context(), nil, []byte(log))
 	if err == nil {
 		want := strings.ReplaceAll(stdout, "\n", "")
 		if code != cli.ExitOK || string(results) != want {

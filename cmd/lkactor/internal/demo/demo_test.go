@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 )
 
@@ -25,7 +26,7 @@ func TestIdleJobsLeaveTheFrozenJobsLockAlone(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		New(c, engine.Transport(), io.Discard).Idle(ctx)
-		if lock, err := c.GetLock(t.Context(), frozenLock); err != nil || lock.LastToken != 0 {
+		if lock, err := admin.New(c).GetLock(t.Context(), frozenLock); err != nil || lock.LastToken != 0 {
 			t.Errorf("got %v and error %v, want a lock that was never granted", lock, err)
 		}
 	})

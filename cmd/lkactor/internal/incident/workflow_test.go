@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/durable"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
@@ -95,7 +96,7 @@ func withHistory(t *testing.T, jobs func(*testing.T, *client.Client)) (dir strin
 		}
 		defer engine.Stop(context.Background())
 		c := engine.Client()
-		if _, err := c.GetLock(t.Context(), "pool"); err != nil { // waits for the election
+		if _, err := admin.New(c).GetLock(t.Context(), "pool"); err != nil { // waits for the election
 			t.Fatal(err)
 		}
 		jobs(t, c)

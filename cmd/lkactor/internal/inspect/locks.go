@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
@@ -77,7 +78,7 @@ remove them with 'lkactor once clear' and 'lkactor latest reset'.`,
 // printStored lists the locks that have stored values, start with prefix and contain text.
 func printStored(ctx context.Context, c *client.Client, out *cli.Reporter, prefix, text string) error {
 	var locks []*pb.Lock
-	for lock, err := range c.StoredLocks(ctx, prefix) {
+	for lock, err := range admin.New(c).StoredLocks(ctx, prefix) {
 		if err != nil {
 			return err
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -35,7 +36,7 @@ SIZE appears if that lock is a pool which an admin has resized or paused.`,
 			return cli.Exitf(cli.ExitUsage, "--state must be waiting, holding or idle")
 		}
 		var sessions []*pb.Session
-		for s, err := range c.Sessions(ctx, cli.PrefixArgument(args)) {
+		for s, err := range admin.New(c).Sessions(ctx, cli.PrefixArgument(args)) {
 			if err != nil {
 				return err
 			}

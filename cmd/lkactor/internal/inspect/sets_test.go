@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli/clitest"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -36,12 +37,12 @@ func TestWhyListsTheLocksOfASet(t *testing.T) {
 
 func TestTablesMarkASet(t *testing.T) {
 	c := clitest.StartWideJob(t)
-	lock, err := c.GetLock(t.Context(), "in/0001")
+	lock, err := admin.New(c).GetLock(t.Context(), "in/0001")
 	if err != nil {
 		t.Fatal(err)
 	}
 	clitest.WantTexts(t, fmt.Sprint(lockRows(lock)), "1500 locks")
-	session, err := c.GetSession(t.Context(), "job")
+	session, err := admin.New(c).GetSession(t.Context(), "job")
 	if err != nil {
 		t.Fatal(err)
 	}

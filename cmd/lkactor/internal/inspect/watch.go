@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -41,7 +42,7 @@ events are printed only with --moves or --json.`,
 		}
 		defer c.Close()
 		if !cmd.Flags().Changed("after") {
-			*after, err = c.Revision(ctx)
+			*after, err = admin.New(c).Revision(ctx)
 			if err != nil {
 				return cli.ServiceError(err)
 			}
@@ -50,7 +51,7 @@ events are printed only with --moves or --json.`,
 
 		req := &pb.WatchRequest{AfterRevision: after, Prefix: cli.PrefixArgument(args), SessionId: *session}
 		var detector moveDetector
-		for e, err := range c.Watch(ctx, req) {
+		for e, err := range admin.New(c).Watch(ctx, req) {
 			rejection, _ := errors.AsType[*pb.Error](err)
 			if rejection.GetReason() == pb.Reason_REASON_REVISION_OUT_OF_RANGE {
 				return fmt.Errorf("some events are no longer available; start again without --after: %w", err)

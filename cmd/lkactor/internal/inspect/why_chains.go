@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -61,7 +62,7 @@ func (t *waitTree) addSessions(ctx context.Context, idOrName string) error {
 
 // addLock adds a lock's holders, their wait chains and its queue.
 func (t *waitTree) addLock(ctx context.Context, name string, depth int) error {
-	lock, err := t.client.GetLock(ctx, name)
+	lock, err := admin.New(t.client).GetLock(ctx, name)
 	if err != nil {
 		return err
 	}
@@ -143,7 +144,7 @@ func describeWait(lock *pb.Lock, w *pb.Waiter) string {
 
 // addChain adds what a session is waiting for, and reports whether it is waiting.
 func (t *waitTree) addChain(ctx context.Context, sessionID string, depth int) (waiting bool, err error) {
-	chain, err := t.client.GetWaitChain(ctx, sessionID)
+	chain, err := admin.New(t.client).GetWaitChain(ctx, sessionID)
 	if err != nil && !cli.IsGone(err) {
 		return false, err
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/dustin/go-humanize/english"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -34,7 +35,7 @@ var requestedStates = []struct {
 // for an admin to resize a pool. Without --all, it does that only for the first.
 func (t *waitTree) addRequests(ctx context.Context) error {
 	for i, id := range t.waiting {
-		s, err := t.client.GetSession(ctx, id) // a list of sessions lacks their requests
+		s, err := admin.New(t.client).GetSession(ctx, id) // a list of sessions lacks their requests
 		if err != nil && !cli.IsGone(err) {
 			return err
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
@@ -111,8 +112,8 @@ raise a pool whose slots stand for something, such as the GPUs of a machine.`,
 	cmd.Flags().DurationVar(&wait, "wait", 0, "wait up to `TIME` for the excess jobs to end")
 	out := cli.NewReporter(cmd)
 	return cli.ClientCommand(cmd, func(ctx context.Context, c *client.Client, args []string) error {
-		result, err := c.SetPoolSize(ctx, args[0], int(size), *force)
-		if errors.Is(err, client.ErrNotPool) {
+		result, err := admin.New(c).SetPoolSize(ctx, args[0], int(size), *force)
+		if errors.Is(err, admin.ErrNotPool) {
 			return fmt.Errorf("%w\n%s\nIf the name is right and such jobs come later, add --force", err, onlySemaphores)
 		}
 		if err != nil {
@@ -136,7 +137,7 @@ func awaitSize(cmd *cobra.Command, c *client.Client, lock string, size uint32, w
 	ctx, cancel := context.WithDeadline(cmd.Context(), deadline.Add(lastPollTimeout))
 	defer cancel()
 	for {
-		pool, err := c.GetLock(ctx, lock)
+		pool, err := admin.New(c).GetLock(ctx, lock)
 		switch {
 		case err != nil:
 			return err
@@ -177,8 +178,8 @@ this lowers the pool as 'lkactor pool set' would.`,
 	}
 	out := cli.NewReporter(cmd)
 	return cli.ClientCommand(cmd, func(ctx context.Context, c *client.Client, args []string) error {
-		result, err := c.UnsetPoolSize(ctx, args[0])
-		if errors.Is(err, client.ErrNotPool) {
+		result, err := admin.New(c).UnsetPoolSize(ctx, args[0])
+		if errors.Is(err, admin.ErrNotPool) {
 			return fmt.Errorf("no size is stored for %q; check the name with 'lkactor pool list'", args[0])
 		}
 		if err != nil {
@@ -199,7 +200,7 @@ func resizeError(err error) error {
 }
 
 // printResize reports that a pool now has the given size, or none if that is nil.
-func printResize(out *cli.Reporter, lock string, size *uint32, r *client.ResizeResult) error {
+func printResize(out *cli.Reporter, lock string, size *uint32, r *admin.ResizeResult) error {
 	if size != nil && r.Limit > 0 && *size > r.Limit {
 		cli.PrintLine(out.Cmd.ErrOrStderr(), fmt.Sprintf(
 			"lkactor: warning: the jobs ask for the limit %d and expect slots up to %d, but will get slots up to %d; "+
@@ -241,7 +242,7 @@ func printResize(out *cli.Reporter, lock string, size *uint32, r *client.ResizeR
 }
 
 // describeChange returns a sentence, without its period, that compares size with the previous one.
-func describeChange(lock string, size *uint32, r *client.ResizeResult) string {
+func describeChange(lock string, size *uint32, r *admin.ResizeResult) string {
 	name := escape.Terminal(lock)
 	before := sizeInForce(r.PreviousSize, r.Limit)
 	after := sizeInForce(size, r.Limit)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli/clitest"
@@ -43,7 +44,7 @@ func TestResizeMentionsRunningJobsOnlyIfTheyExceedTheSize(t *testing.T) {
 		{size: 0, holders: 0, want: false},
 		{size: 0, holders: 1, want: true},
 	} {
-		result := &client.ResizeResult{Limit: 4, HolderCount: test.holders}
+		result := &admin.ResizeResult{Limit: 4, HolderCount: test.holders}
 		text := clitest.Printed(t, func(out *cli.Reporter) error { return printResize(out, "pool", &test.size, result) })
 		if got := strings.Contains(text, "The running jobs go on"); got != test.want {
 			t.Errorf("size %d with %d holders: mentions running jobs = %t, want %t:\n%s",
@@ -60,7 +61,7 @@ func TestResizeErrors(t *testing.T) {
 	for i := range 10_000 {
 		clitest.Resize(t, c, fmt.Sprint("pool", i), 1)
 	}
-	_, err := c.SetPoolSize(t.Context(), "another", 1, true)
+	_, err := admin.New(c).SetPoolSize(t.Context(), "another", 1, true)
 	full := cli.ServiceError(resizeError(err))
 	clitest.WantTexts(t, full.Error(), "10000 locks have a stored size", "unset one")
 

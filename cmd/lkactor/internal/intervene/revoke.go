@@ -9,10 +9,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
-	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -101,7 +101,7 @@ With both --session and LOCK, revoke only that session's lease on the lock.`,
 
 // revokeLock revokes the leases or the minimum hold of a lock that the flags select.
 func revokeLock(ctx context.Context, c *client.Client, out *cli.Reporter, name string, flags revokeFlags) error {
-	lock, err := c.GetLock(ctx, name)
+	lock, err := admin.New(c).GetLock(ctx, name)
 	if err != nil {
 		return err
 	}
@@ -152,7 +152,7 @@ func revokeLease(ctx context.Context, c *client.Client, out *cli.Reporter, t tar
 	if t.minHold != nil && !force {
 		return fmt.Errorf("%q is %s; to clear it, run:\n  %s", t.lock, cli.FormatMinHold(t.minHold), t.forceCommand())
 	}
-	revoked, err := c.Revoke(ctx, t.lock, lease.Token(t.token), force)
+	revoked, err := admin.New(c).Revoke(ctx, t.lock, client.Token(t.token), force)
 	if err != nil {
 		return err
 	}
@@ -193,7 +193,7 @@ func revokeSession(ctx context.Context, c *client.Client, out *cli.Reporter, idO
 		return cli.Exitf(cli.ExitUsage, "%s\nFor %s, run:\n  lkactor revoke --force --session %s",
 			inexactForce, cli.HolderLabel(info), escape.Terminal(info.Id))
 	}
-	leases, err := c.RevokeSession(ctx, info.Id, force)
+	leases, err := admin.New(c).RevokeSession(ctx, info.Id, force)
 	// If a forced revocation was retried, the first attempt may already have ended the session.
 	if err != nil && !errors.Is(err, client.ErrSessionNotFound) {
 		return err

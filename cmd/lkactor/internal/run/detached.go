@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -38,7 +39,7 @@ func sessionCommand(cmd *cobra.Command, act sessionAction) *cobra.Command {
 	}
 	return cli.ClientCommand(cmd, func(ctx context.Context, c *client.Client, _ []string) error {
 		id := os.Getenv(sessionVariable)
-		state, err := c.GetSession(ctx, id)
+		state, err := admin.New(c).GetSession(ctx, id)
 		if err != nil {
 			return sessionError(id, err)
 		}

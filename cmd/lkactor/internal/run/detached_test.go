@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -24,7 +25,7 @@ func (h *harness) detach() detachedSession {
 }
 
 func (h *harness) leasesOf(s detachedSession) []*pb.Lease {
-	state, err := h.client.GetSession(h.t.Context(), s.id)
+	state, err := admin.New(h.client).GetSession(h.t.Context(), s.id)
 	check(h.t, err)
 	return state.Leases
 }

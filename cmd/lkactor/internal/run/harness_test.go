@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/run/guard"
@@ -186,12 +187,12 @@ const forever = 24 * time.Hour
 
 func (h *harness) lock(name string) *pb.Lock {
 	synctest.Wait()
-	lock, err := h.client.GetLock(h.t.Context(), name)
+	lock, err := admin.New(h.client).GetLock(h.t.Context(), name)
 	check(h.t, err)
 	return lock
 }
 
 func (h *harness) revoke(lock string, force bool) {
-	_, err := h.client.Revoke(h.t.Context(), lock, client.Token(h.lock(lock).Holders[0].Lease.Token), force)
+	_, err := admin.New(h.client).Revoke(h.t.Context(), lock, client.Token(h.lock(lock).Holders[0].Lease.Token), force)
 	check(h.t, err)
 }

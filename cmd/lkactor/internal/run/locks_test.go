@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/run/guard"
@@ -19,7 +20,7 @@ import (
 func TestAcquireStartsOverUnlessItIsRevoked(t *testing.T) {
 	revokeSession := func(force bool) func(*harness, *client.Session) {
 		return func(h *harness, _ *client.Session) {
-			_, _ = h.client.RevokeSession(h.t.Context(), h.lock("a").Holders[0].Session.Id, force)
+			_, _ = admin.New(h.client).RevokeSession(h.t.Context(), h.lock("a").Holders[0].Session.Id, force)
 		}
 	}
 	revokeLease := func(h *harness, _ *client.Session) { h.revoke("a", false) }

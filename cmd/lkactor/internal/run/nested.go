@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -42,7 +43,7 @@ func (f *lockFlags) findParents(ctx context.Context, c *client.Client) (parents,
 		if _, checked := ended[l.Session]; checked || l.Session == "" {
 			continue
 		}
-		_, err := c.GetSession(ctx, l.Session)
+		_, err := admin.New(c).GetSession(ctx, l.Session)
 		ended[l.Session] = errors.Is(err, client.ErrSessionNotFound)
 		// A session that this user may not see counts as open.
 		if err != nil && !ended[l.Session] && !errors.Is(err, client.ErrPermissionDenied) {

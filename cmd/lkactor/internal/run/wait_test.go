@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/sequencer/access"
@@ -126,7 +127,7 @@ func TestWaitNamesALaterPause(t *testing.T) {
 		h.hold("pool", 90*time.Second, client.Limit(1))
 		for after, size := range map[time.Duration]int{time.Minute: 0, 30 * time.Second: 1} {
 			time.AfterFunc(after, func() {
-				if _, err := h.client.SetPoolSize(t.Context(), "pool", size, false); err != nil {
+				if _, err := admin.New(h.client).SetPoolSize(t.Context(), "pool", size, false); err != nil {
 					t.Error(err)
 				}
 			})

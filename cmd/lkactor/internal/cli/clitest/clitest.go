@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/sequencer/access"
@@ -64,7 +65,7 @@ func StartWideJob(t *testing.T) *client.Client {
 // Resize stores the size of a pool, whether or not a job has used it.
 func Resize(t *testing.T, c *client.Client, lock string, size int) {
 	t.Helper()
-	if _, err := c.SetPoolSize(t.Context(), lock, size, true); err != nil {
+	if _, err := admin.New(c).SetPoolSize(t.Context(), lock, size, true); err != nil {
 		t.Fatal(err)
 	}
 }

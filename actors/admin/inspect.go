@@ -1,4 +1,4 @@
-package client
+package admin
 
 import (
 	"context"
@@ -24,7 +24,7 @@ func (c *Client) GetLock(ctx context.Context, lock string) (*LockStatus, error) 
 	return resp.GetGetLock().GetLock(), err
 }
 
-// GetSession returns the session with the given ID, or [ErrSessionNotFound].
+// GetSession returns the session with the given ID, or [client.ErrSessionNotFound].
 func (c *Client) GetSession(ctx context.Context, id string) (*SessionStatus, error) {
 	req := &pb.GetSessionRequest{SessionId: id}
 	resp, err := c.do(ctx, "get session", id, &pb.Request{Op: &pb.Request_GetSession{GetSession: req}})
@@ -32,7 +32,7 @@ func (c *Client) GetSession(ctx context.Context, id string) (*SessionStatus, err
 }
 
 // GetWaitChain returns what the session with the given ID is waiting for, directly or through other
-// sessions, or [ErrSessionNotFound].
+// sessions, or [client.ErrSessionNotFound].
 func (c *Client) GetWaitChain(ctx context.Context, id string) (*WaitChain, error) {
 	req := &pb.GetWaitChainRequest{SessionId: id}
 	resp, err := c.do(ctx, "get wait chain", id, &pb.Request{Op: &pb.Request_GetWaitChain{GetWaitChain: req}})
@@ -54,8 +54,8 @@ func (c *Client) ContendedLocks(ctx context.Context, prefix string) iter.Seq2[*L
 }
 
 // StoredLocks is like [Client.Locks] for the locks that have stored values, whether or not they are
-// in use. That includes the records of [Once] and [Latest]. Each lock's StoredBytes count against
-// the quota of the user in its StoredBy.
+// in use. That includes the records of [client.Once] and [client.Latest]. Each lock's StoredBytes
+// count against the quota of the user in its StoredBy.
 func (c *Client) StoredLocks(ctx context.Context, prefix string) iter.Seq2[*LockStatus, error] {
 	return c.locks(ctx, &pb.ListLocksRequest{Prefix: prefix, Stored: true})
 }
@@ -111,7 +111,7 @@ func (c *Client) Revision(ctx context.Context) (uint64, error) {
 // AfterRevision, Watch yields the events that happen after the iteration starts. There are no gaps
 // or duplicates, even across leader changes. The caller must not modify the events.
 //
-// The iteration ends with an error when ctx is done. It ends with an [*Error] with
+// The iteration ends with an error when ctx is done. It ends with a [*client.Error] with
 // [ReasonRevisionOutOfRange] if the service no longer retains the next event.
 func (c *Client) Watch(ctx context.Context, filter *WatchRequest) iter.Seq2[*Event, error] {
 	return func(yield func(*Event, error) bool) {

@@ -13,7 +13,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/testutil/reference"
 )
 
-func TestRunPassesEveryCase(t *testing.T) {
+func TestReplayArrayPassesEveryCase(t *testing.T) {
 	cases, err := reference.Cases("testutil/reference/testdata/cases")
 	if err != nil {
 		t.Fatal(err)
@@ -29,7 +29,7 @@ func TestRunPassesEveryCase(t *testing.T) {
 			t.Parallel() // the calls share the systems
 			want := "[" + strings.Join(c.Expect, ",") + "]"
 			for name, system := range systems {
-				got, err := actors.Run(t.Context(), system, c.Log)
+				got, err := actors.ReplayArray(t.Context(), system, c.Log)
 				if err != nil || string(got) != want {
 					t.Errorf("%s: got %s, %v\nwant %s", name, got, err, want)
 				}
@@ -38,19 +38,19 @@ func TestRunPassesEveryCase(t *testing.T) {
 	}
 }
 
-func TestRunHonorsContext(t *testing.T) {
+func TestReplayArrayHonorsContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	results, err := actors.Run(ctx, nil, []byte(`[["inspect", 0, "L"]]`))
+	results, err := actors.ReplayArray(ctx, nil, []byte(`[["inspect", 0, "L"]]`))
 	if results != nil || !errors.Is(err, context.Canceled) {
 		t.Errorf("got %s, %v; want no results and context.Canceled", results, err)
 	}
 }
 
-func TestReplayWritesResultsUpToASyntaxError(t *testing.T) {
+func TestReplayLinesWritesResultsUpToASyntaxError(t *testing.T) {
 	log := strings.NewReader(`["acquire", 0, "a", "L", 30]` + "\nnot JSON\n")
 	var results strings.Builder
-	err := actors.Replay(t.Context(), nil, log, &results)
+	err := actors.ReplayLines(t.Context(), nil, log, &results)
 	if syntax, ok := errors.AsType[*actors.SyntaxError](err); !ok || syntax.Line != 2 {
 		t.Errorf("got error %v, want a syntax error in line 2", err)
 	}

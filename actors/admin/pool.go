@@ -1,4 +1,4 @@
-package client
+package admin
 
 import (
 	"context"
@@ -6,26 +6,27 @@ import (
 	"iter"
 	"math"
 
+	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// SetPoolSize stores the number of slots of a pool, which is a lock that jobs acquire with [Limit].
-// The size replaces their limit until [Client.UnsetPoolSize], also for the jobs that are waiting
-// and across restarts of a durable service. The size 0 pauses the pool. It requires the admin role
-// on the lock.
+// SetPoolSize stores the number of slots of a pool, which is a lock that jobs acquire with
+// [client.Limit]. The size replaces their limit until [Client.UnsetPoolSize], also for the jobs
+// that are waiting and across restarts of a durable service. The size 0 pauses the pool. It
+// requires the admin role on the lock.
 //
 // Jobs that hold a slot keep it, even if there are now too many. But if they wait for locks that
 // the pool's waiters hold, a lower size can cause a deadlock, whose victims are aborted as usual. A
 // size above the jobs' limit gives them slots that they may not expect; see [ResizeResult].
 //
 // SetPoolSize returns [ErrNotPool] if no job is known to have used the lock as a pool, unless force
-// is set. It returns [ErrInvalidArgument] for a negative size, and [ErrLimitExceeded] if 10,000
-// other locks have a size. Like [Client.Write], it is retried only if it certainly had no effect,
-// so it can return [ErrOutcomeUnknown].
+// is set. It returns [client.ErrInvalidArgument] for a negative size, and [client.ErrLimitExceeded]
+// if 10,000 other locks have a size. Like [client.Client.Write], it is retried only if it certainly
+// had no effect, so it can return [client.ErrOutcomeUnknown].
 func (c *Client) SetPoolSize(ctx context.Context, lock string, size int, force bool) (*ResizeResult, error) {
 	if size < 0 || int64(size) > math.MaxUint32 {
 		return nil, fmt.Errorf("resize %q: %w: the size must be from 0, which pauses the pool, to %d, got %d",
-			lock, ErrInvalidArgument, uint32(math.MaxUint32), size)
+			lock, client.ErrInvalidArgument, uint32(math.MaxUint32), size)
 	}
 	return c.resize(ctx, &pb.ResizeRequest{Lock: lock, Size: new(uint32(size)), RequirePool: !force})
 }

@@ -1,0 +1,75 @@
+// Package admin makes an operator's calls: it inspects, lists and watches locks and sessions,
+// revokes leases and resizes pools. A job needs none of them.
+//
+//	for lock, err := range admin.New(c).ContendedLocks(ctx, "exports/") {
+//		if err != nil {
+//			return err
+//		}
+//		fmt.Println(lock.Name, "has", lock.WaiterCount, "waiters")
+//	}
+//
+// The calls return the errors of package client. They are retried until the service responds or
+// their context is done, unless their comment says otherwise. With an auth file, reading needs the
+// viewer role on a lock, and revoking or resizing needs the admin role; see
+// docs/reference/roles.md. To manage the members of a cluster, use package durable.
+package admin
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/client/transport"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// ErrNotPool means that [Client.SetPoolSize] or [Client.UnsetPoolSize] named a lock that has no
+// stored size, and that no job is known to have used as a pool. The name may be misspelled. Nothing
+// has changed.
+var ErrNotPool = transport.ErrNotPool
+
+// The reasons of a [client.Error] that only an operator's calls return.
+const (
+	// ReasonRevisionOutOfRange means that the service does not have the events that [Client.Watch]
+	// must yield next.
+	ReasonRevisionOutOfRange client.Reason = pb.Reason_REASON_REVISION_OUT_OF_RANGE
+	// ReasonClusterState means that a backup or a change to the cluster is not possible in the
+	// cluster's current state.
+	ReasonClusterState client.Reason = pb.Reason_REASON_CLUSTER_STATE
+)
+
+// A Client makes an operator's calls. It is safe for concurrent use.
+type Client struct{ client *client.Client }
+
+// New returns a Client that sends its requests through c, with the same connections and user. It
+// has no state of its own, so it is cheap to create and needs no closing.
+func New(c *client.Client) *Client { return &Client{client: c} }
+
+// do sends req. Its error messages start with op and the quoted subject, unless that is empty.
+func (c *Client) do(ctx context.Context, op, subject string, req *pb.Request) (*pb.Response, error) {
+	resp, err := c.client.Do(ctx, req)
+	switch {
+	case err == nil:
+		return resp, nil
+	case subject == "":
+		return nil, fmt.Errorf("%s: %w", op, err)
+	}
+	return nil, fmt.Errorf("%s %q: %w", op, subject, err)
+}
+
+// Revoke prevents a lease from being extended, so that its holder stops before the next one starts.
+// With force the lease ends now, and only fencing protects the data. Revoke returns the lease, or
+// nil if it has ended.
+func (c *Client) Revoke(ctx context.Context, lock string, token client.Token, force bool) (*LeaseStatus, error) {
+	req := &pb.RevokeRequest{Lock: lock, Token: int64(token), Force: force}
+	resp, err := c.do(ctx, "revoke", lock, &pb.Request{Op: &pb.Request_Revoke{Revoke: req}})
+	return resp.GetRevoke().GetLease(), err
+}
+
+// RevokeSession cancels a session's queued request and revokes its leases. With force it also ends
+// the session. It returns the leases that have not ended yet, or [client.ErrSessionNotFound].
+func (c *Client) RevokeSession(ctx context.Context, id string, force bool) ([]*LeaseStatus, error) {
+	req := &pb.RevokeSessionRequest{SessionId: id, Force: force}
+	resp, err := c.do(ctx, "revoke session", id, &pb.Request{Op: &pb.Request_RevokeSession{RevokeSession: req}})
+	return resp.GetRevokeSession().GetLeases(), err
+}
