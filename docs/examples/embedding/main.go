@@ -19,7 +19,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/job"
 )
 
-const gracePeriod = 20 * time.Second // how long running jobs may take to finish during a shutdown
+const gracePeriod = 10 * time.Second // how long running jobs may take to finish during a shutdown
 
 // An export reads some tables and writes another, over one connection.
 type export struct {
@@ -121,32 +121,48 @@ func randomExport(i int) export {
 	return export{name: fmt.Sprint("job-", i), inputs: tables[1:], output: tables[0]}
 }
 
-func main() {
+// report prints how a job has ended.
+func report(done *job.Done) {
+	switch {
+	case done.Err == nil && done.Skipped:
+		fmt.Println(done.Name, "was skipped, because it had already succeeded")
+	case done.Err == nil:
+		fmt.Println(done.Name, "finished")
+	case !done.Started:
+		fmt.Println(done.Name, "never ran:", done.Err)
+	case errors.Is(done.Err, context.Canceled):
+		fmt.Println(done.Name, "was interrupted")
+	default:
+		fmt.Println(done.Name, "failed:", done.Err)
+	}
+}
+
+// run runs the tasks on a new engine. It returns an error unless all have succeeded.
+func run(tasks []job.Task) error {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
+	context.AfterFunc(ctx, stop) // a second signal ends the program, even if a job is stuck
 	system := actor.NewActorSystem()
 	// With this floor, tokens keep increasing when the program is restarted.
 	engine, err := actors.Start(system, actors.Config{TokenFloor: actors.AutoTokenFloor})
 	if err != nil {
-		log.Fatal(err)
+		return err
 	}
+	for _, done := range runAll(ctx, system, engine.Client(), tasks) {
+		report(done)
+		if done.Err != nil {
+			err = errors.New("some jobs did not succeed")
+		}
+	}
+	return errors.Join(err, engine.Stop(context.Background()))
+}
+
+func main() {
 	var tasks []job.Task
 	for i := range 30 {
 		tasks = append(tasks, randomExport(i).task())
 	}
-	for _, done := range runAll(ctx, system, engine.Client(), tasks) {
-		switch {
-		case done.Err == nil:
-			fmt.Println(done.Name, "finished")
-		case !done.Started:
-			fmt.Println(done.Name, "never ran:", done.Err)
-		case errors.Is(done.Err, context.Canceled):
-			fmt.Println(done.Name, "was interrupted")
-		default:
-			fmt.Println(done.Name, "failed:", done.Err)
-		}
-	}
-	if err := engine.Stop(context.Background()); err != nil {
+	if err := run(tasks); err != nil {
 		log.Fatal(err)
 	}
 }

@@ -13,17 +13,19 @@ import (
 	"github.com/leasekeeper/lkactor/actors/job"
 )
 
-// A retrier is a scheduler that repeats failed work after 1, 2, 4 and 8 seconds. Each attempt has
-// its own result.
+// A retrier repeats failed work after 1, 2, 4 and 8 seconds. The actor that it wraps receives only
+// the final result of each task.
 type retrier struct {
 	*scheduler
-	retries map[*actor.PID]int // how many attempts came before each job
+	wrapped  actor.Actor
+	failures map[*actor.PID][]*job.Done // of each task that is being retried, by its latest job
 }
 
 const maxRetries = 4
 
-func newRetrier(s *scheduler) *retrier {
-	return &retrier{scheduler: s, retries: map[*actor.PID]int{}}
+// newRetrier retries the tasks of s. The wrapped actor is s itself, or another wrapper of s.
+func newRetrier(s *scheduler, wrapped actor.Actor) *retrier {
+	return &retrier{scheduler: s, wrapped: wrapped, failures: map[*actor.PID][]*job.Done{}}
 }
 
 // backoffOver tells a retrier to replace a job that has failed.
@@ -32,25 +34,36 @@ type backoffOver struct{ failed *actor.PID }
 func (r *retrier) Receive(ctx actor.Context) {
 	switch msg := ctx.Message().(type) {
 	case *job.Done:
+		earlier := r.failures[msg.PID]
 		failed := msg.Started && msg.Err != nil && !errors.Is(msg.Err, client.ErrRevoked)
-		if failed && r.retries[msg.PID] < maxRetries && r.waitCtx.Err() == nil {
-			r.results = append(r.results, msg)
-			r.backOff(ctx, msg.PID)
+		if failed && len(earlier) < maxRetries && r.waitCtx.Err() == nil {
+			fmt.Println(msg.Name, "will be retried:", msg.Err)
+			r.failures[msg.PID] = append(earlier, msg)
+			r.backOff(ctx, msg.PID, time.Second<<len(earlier))
 			return // the job stays in r.jobs, which keeps the scheduler running
 		}
-	case backoffOver:
-		if r.waitCtx.Err() == nil {
-			pid := r.spawn(ctx, r.jobs[msg.failed])
-			r.retries[pid] = r.retries[msg.failed] + 1
+		delete(r.failures, msg.PID)
+		if len(earlier) > 0 && msg.Err != nil && !msg.Started {
+			msg.Started = true // an earlier attempt may have left the work half done
+			msg.Err = fmt.Errorf("%w; its retry never ran: %v", earlier[len(earlier)-1].Err, msg.Err)
 		}
+	case backoffOver:
+		pid := r.spawn(ctx, r.jobs[msg.failed]) // during a drain, it ends without running
+		r.failures[pid] = r.failures[msg.failed]
+		delete(r.failures, msg.failed)
 		delete(r.jobs, msg.failed)
+		return
+	case *actor.Stopped:
+		for _, failures := range r.failures { // the scheduler was stopped during their backoff
+			r.results = append(r.results, failures[len(failures)-1])
+		}
 	}
-	r.scheduler.Receive(ctx)
+	r.wrapped.Receive(ctx)
 }
 
-// backOff sends backoffOver after a pause, or as soon as the scheduler drains.
-func (r *retrier) backOff(ctx actor.Context, failed *actor.PID) {
-	pause, cancel := context.WithTimeout(r.waitCtx, time.Second<<r.retries[failed])
+// backOff sends backoffOver after d, or as soon as the scheduler drains.
+func (r *retrier) backOff(ctx actor.Context, failed *actor.PID, d time.Duration) {
+	pause, cancel := context.WithTimeout(r.waitCtx, d)
 	root, self := ctx.ActorSystem().Root, ctx.Self()
 	context.AfterFunc(pause, func() {
 		cancel()

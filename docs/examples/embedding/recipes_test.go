@@ -5,12 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/durable"
 	"github.com/leasekeeper/lkactor/actors/job"
@@ -44,25 +47,88 @@ func TestRetrier(t *testing.T) {
 					return nil
 				})
 				s := newScheduler(after(t, test.drain), env.Client, []job.Task{task})
-				spawn(env.System, newRetrier(s))
+				spawn(env.System, newRetrier(s, s))
 				<-s.stopped
 				if fmt.Sprint(attempts) != test.attempts || time.Since(began) != test.took {
 					t.Errorf("got attempts at %v and the end at %v, want %s and %v",
 						attempts, time.Since(began), test.attempts, test.took)
 				}
-				succeeded := s.results[len(s.results)-1].Err == nil
-				if len(s.results) != len(attempts) || succeeded != (len(attempts) > test.failures) {
-					t.Errorf("got %d results, of which the last succeeded: %v", len(s.results), succeeded)
+				var want error
+				if len(attempts) <= test.failures {
+					want = test.err
 				}
+				wantOneResult(t, s, want)
 			})
 		})
 	}
 }
 
+// wantOneResult checks that s has one result, for work that has begun and was not interrupted.
+func wantOneResult(t *testing.T, s *scheduler, want error) {
+	t.Helper()
+	if len(s.results) != 1 {
+		t.Fatalf("got %d results, want 1", len(s.results))
+	}
+	if done := s.results[0]; !done.Started || !errors.Is(done.Err, want) || errors.Is(done.Err, context.Canceled) {
+		t.Errorf("got %+v, want a job that started and returned %v", done, want)
+	}
+}
+
+func TestRetrierReportsTheFailureIfItsRetryNeverRuns(t *testing.T) {
+	for name, end := range map[string]func(*locktest.Env, *scheduler, *actor.PID){
+		"drained while it waits for its lock": func(_ *locktest.Env, s *scheduler, _ *actor.PID) {
+			time.Sleep(time.Minute)
+			s.drain()
+		},
+		"stopped during the backoff": func(env *locktest.Env, _ *scheduler, pid *actor.PID) {
+			env.System.Root.Stop(pid)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			locktest.Run(t, func(t *testing.T, env *locktest.Env) {
+				task := poolTask("pool", func(context.Context, *client.Group) error { return errDiskFull })
+				s := newScheduler(t.Context(), env.Client, []job.Task{task})
+				pid := spawn(env.System, newRetrier(s, s))
+				synctest.Wait()
+				if _, err := admin.New(env.Client).SetPoolSize(t.Context(), "pool", 0, true); err != nil {
+					t.Fatal(err)
+				}
+				end(env, s, pid)
+				<-s.stopped
+				wantOneResult(t, s, errDiskFull)
+			})
+		})
+	}
+}
+
+func TestRetrierAndDAGCombine(t *testing.T) {
+	locktest.Run(t, func(t *testing.T, env *locktest.Env) {
+		var calls []string
+		failTwice := func(name string) job.Task {
+			return job.Task{Name: name, Func: func(context.Context, *client.Group) error {
+				calls = append(calls, name)
+				if len(calls)%3 != 0 {
+					return errDiskFull
+				}
+				return nil
+			}}
+		}
+		for range 2 { // the second run skips both tasks
+			s := newScheduler(t.Context(), env.Client, []job.Task{failTwice("b"), failTwice("a")})
+			spawn(env.System, newRetrier(s, newDAG(s, "monday", map[string][]string{"b": {"a"}})))
+			<-s.stopped
+			wantTally(t, s.results, tally{finished: 2})
+			if got := fmt.Sprint(calls); got != "[a a a b b b]" {
+				t.Errorf("got the calls %s", got)
+			}
+		}
+	})
+}
+
 func TestRetrierDoesNotRepeatAJobThatNeverBegan(t *testing.T) {
 	locktest.Run(t, func(t *testing.T, env *locktest.Env) {
 		s := newScheduler(t.Context(), env.Client, []job.Task{poolTask("", sleep(0))})
-		spawn(env.System, newRetrier(s))
+		spawn(env.System, newRetrier(s, s))
 		<-s.stopped
 		wantTally(t, s.results, tally{neverRan: 1})
 	})
@@ -70,12 +136,16 @@ func TestRetrierDoesNotRepeatAJobThatNeverBegan(t *testing.T) {
 
 func TestRetrierCountsTasksWithOneNameSeparately(t *testing.T) {
 	locktest.Run(t, func(t *testing.T, env *locktest.Env) {
-		task := poolTask("pool", func(context.Context, *client.Group) error { return errDiskFull })
+		var attempts atomic.Int32
+		task := poolTask("pool", func(context.Context, *client.Group) error {
+			attempts.Add(1)
+			return errDiskFull
+		})
 		s := newScheduler(t.Context(), env.Client, []job.Task{task, task})
-		spawn(env.System, newRetrier(s))
+		spawn(env.System, newRetrier(s, s))
 		<-s.stopped
-		if len(s.results) != 10 {
-			t.Errorf("got %d attempts, want 10", len(s.results))
+		if attempts.Load() != 10 || len(s.results) != 2 {
+			t.Errorf("got %d attempts and %d results, want 10 and 2", attempts.Load(), len(s.results))
 		}
 	})
 }
