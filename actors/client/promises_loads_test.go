@@ -99,6 +99,36 @@ var aimedLoads = []struct {
 		s.pausedPools(100, 10)
 		s.shortJobs(3*sec, func(i int) (writes, reads []string) { return names("own/", i), inputs(1) })
 	}},
+	{name: "very short jobs with a common input beside 600 busy tables", replicas: 1, build: func(s *scenario) {
+		s.busyTables(600, 2)
+		s.add(2000, func(i int) scenarioJob {
+			return scenarioJob{at: 3 * sec, work: 20 * ms, writes: names("own/", i), reads: inputs(1), maxWait: 2 * sec}
+		})
+		s.end = 6 * sec
+	}},
+	{name: "a free pool for jobs with 20 tables beside 600 busy tables", slow: true, replicas: 1, build: func(s *scenario) {
+		s.busyTables(600, 2)
+		s.shortJobs(3*sec, func(i int) (writes, reads []string) {
+			for _, input := range inputs(20) {
+				writes = append(writes, fmt.Sprint(input, "/", i))
+			}
+			return writes, nil
+		})
+	}},
+	{name: "a pool of 1,000", replicas: 1, build: func(s *scenario) {
+		s.add(3000, func(int) scenarioJob { return scenarioJob{work: time.Minute, pool: s.pool(1000, "db")} })
+		s.end = 5 * sec
+	}},
+	{name: "writers that outlive the readers of six tables", slow: true, replicas: 1, build: func(s *scenario) {
+		s.add(6*800, func(i int) scenarioJob {
+			at, table := time.Duration(i/800)*3*sec, names("table/", i/800)
+			if i%800 < 400 {
+				return scenarioJob{at: at, work: 2 * sec, reads: table}
+			}
+			return scenarioJob{at: at + sec, work: time.Hour, writes: append(table, names("own/", i)...)}
+		})
+		s.end = 20 * sec
+	}},
 	{name: "40 tenants", replicas: 1, build: func(s *scenario) {
 		s.tenants(40)
 		s.end = 50 * sec
@@ -109,7 +139,7 @@ var aimedLoads = []struct {
 	}},
 	{name: "writers behind long readers of many tables", replicas: 1, build: func(s *scenario) {
 		s.add(100, func(int) scenarioJob { return scenarioJob{work: time.Hour, reads: inputs(30)} })
-		s.add(3000, func(i int) scenarioJob { return scenarioJob{at: sec, writes: names("input/", i%30)} })
+		s.add(3000, func(i int) scenarioJob { return scenarioJob{at: ms, writes: names("input/", i%30)} })
 		s.end = 7 * sec
 	}},
 	{name: "few jobs are left behind a backlog", replicas: 1, build: func(s *scenario) {

@@ -26,10 +26,11 @@
 // A starting job counts as a request at all its locks, because any of them may turn out to be busy.
 // Afterward it counts only where it is queued.
 //
-// Requests that never move can fill the room, so every lock also has a reserve, within which it is
-// never crowded. Each running job adds one request to the reserves, which its locks share equally,
-// and a lock without requests is never crowded. A free pool thus gets more jobs with every grant,
-// while a stuck or exclusive lock gets only one.
+// Requests that never move can fill the room. So a lock is never crowded if it has no requests, or
+// fewer than its reserve. Each running job adds one request to the reserves of those of its locks
+// that other jobs use too, in equal shares. A free lock thus gets more jobs as more of them run,
+// while a stuck or exclusive lock gets only one. Jobs whose work is shorter than a round trip never
+// build up a reserve, and start one at a time.
 //
 // A refusal shrinks the room to the requests that the service has accepted, but not below
 // maxStarting, until recoveryTime has passed without another refusal. The jobs for a crowded lock
@@ -61,6 +62,9 @@ const (
 	// recoveryTime is how long a refusal shrinks the room. If the quota is too small for all of the
 	// user's processes, each recovery fills it again, so recoveries must be rare.
 	recoveryTime = 5 * time.Minute
+	// maxReserve limits the reserve of a lock. It is enough to start 3,200 jobs per second with a
+	// round trip of 5 ms. Without it, a large pool would need twice its size in sessions.
+	maxReserve = 32
 	// wholeRequest is one request in the unit of lockState.reserve. It exceeds the number of locks
 	// that a job can have, so that each of them gets a share.
 	wholeRequest = 1 << 14
@@ -173,7 +177,7 @@ func (l *lockState) requestsBefore(j *Job) int {
 // crowdBefore is like requestsBefore, but returns 0 if the request of j fits into the reserve.
 func (l *lockState) crowdBefore(j *Job) int {
 	n := l.requestsBefore(j)
-	if int64(n)*wholeRequest < l.reserve {
+	if n < maxReserve && int64(n)*wholeRequest < l.reserve {
 		return 0
 	}
 	return n
@@ -213,7 +217,7 @@ func (b *Backlog) hasRoomFor(j *Job) bool {
 func (b *Backlog) releaseHeld() {
 	for {
 		l, ok := b.holding.Min()
-		if !ok || b.isCrowd(l.crowd) {
+		if !ok || b.mustHold(l.crowd) {
 			return
 		}
 		j, _ := l.held.DeleteMin()
@@ -223,8 +227,8 @@ func (b *Backlog) releaseHeld() {
 	}
 }
 
-// isCrowd reports whether a job must wait if crowdBefore returns n for one of its locks.
-func (b *Backlog) isCrowd(n int) bool { return n > 0 && n >= b.room-b.requests }
+// mustHold reports whether a job must wait if crowdBefore returns n for one of its locks.
+func (b *Backlog) mustHold(n int) bool { return n > 0 && n >= b.room-b.requests }
 
 // crowdedLock returns the most crowded lock of j, or nil if none is crowded.
 func (b *Backlog) crowdedLock(j *Job) *lockState {
@@ -240,7 +244,7 @@ func (b *Backlog) crowdedLock(j *Job) *lockState {
 			most = n
 		}
 	}
-	if !b.isCrowd(most) {
+	if !b.mustHold(most) {
 		return nil
 	}
 	return worst
@@ -249,7 +253,7 @@ func (b *Backlog) crowdedLock(j *Job) *lockState {
 // enqueue adds a job that is in no queue, and forgets its last request.
 func (b *Backlog) enqueue(j *Job) {
 	b.count(j, nil)
-	b.setRunning(j, false)
+	b.removeReserve(j)
 	j.admitted = make(chan struct{})
 	if !j.spec.Ordered {
 		b.makeReady(j)
@@ -394,20 +398,26 @@ func (b *Backlog) countAt(j *Job, name string) {
 	b.count(j, []string{name})
 }
 
-// setRunning adds the share of j to the reserves of its locks, or removes it.
-func (b *Backlog) setRunning(j *Job, running bool) {
-	if running == j.running {
-		return
-	}
-	j.running = running
+// addReserve divides one request among the locks of a running job that other jobs use too.
+func (b *Backlog) addReserve(j *Job) {
 	for _, name := range j.spec.Locks {
-		l := b.useLock(name)
-		share := wholeRequest / int64(len(j.spec.Locks))
-		if running {
-			l.reserve += share
-		} else {
-			l.reserve -= share
+		if b.locks[name] != nil {
+			j.reservedAt = append(j.reservedAt, name)
 		}
+	}
+	b.changeReserve(j, wholeRequest)
+}
+
+// removeReserve undoes addReserve, if that has been called.
+func (b *Backlog) removeReserve(j *Job) {
+	b.changeReserve(j, -wholeRequest)
+	j.reservedAt = nil
+}
+
+func (b *Backlog) changeReserve(j *Job, total int64) {
+	for _, name := range j.reservedAt {
+		l := b.locks[name]
+		l.reserve += total / int64(len(j.reservedAt))
 		b.refresh(l)
 	}
 }

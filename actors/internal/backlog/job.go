@@ -68,9 +68,9 @@ type Job struct {
 	since      time.Time     // when this attempt began to wait
 	waitedAt   string        // the lock at which this attempt has last waited in the process, if any
 	countedAt  []string      // the locks whose requests include the job's
+	reservedAt []string      // the locks whose reserve includes the job's share, while it runs
 	round      int           // of the quota gate, when the job passed it
 	prompt     bool          // see Sending
-	running    bool          // from Granted until End or the next attempt
 	wasRefused bool
 }
 
@@ -185,7 +185,7 @@ func (j *Job) Sending() (prompt bool) {
 	b := j.backlog
 	b.lock()
 	defer b.unlock()
-	b.setRunning(j, false)
+	b.removeReserve(j)
 	if j.state == starting && j.prompt {
 		return true
 	}
@@ -212,12 +212,12 @@ func (j *Job) Granted(until time.Time) {
 	b.lock()
 	defer b.unlock()
 	j.noteProgress()
-	b.setRunning(j, true)
 	if j.spec.Ordered { // jobs with little work keep a lock busy without ever being queued
 		b.markBusy(Obstacle{Lock: j.spec.First, Until: until})
 	}
 	j.accept()
 	b.count(j, nil)
+	b.addReserve(j)
 }
 
 // Declined notes that the service had room for the job's request, but has ended it without a grant.
@@ -306,6 +306,6 @@ func (j *Job) End(worked bool) {
 	if worked {
 		j.noteProgress()
 	}
-	b.setRunning(j, false)
+	b.removeReserve(j)
 	b.quota.ended()
 }

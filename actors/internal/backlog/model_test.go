@@ -171,8 +171,13 @@ func (m *model) advance(j *modelJob) {
 			j.locks = []string{j.spec.First}
 		}
 	case j.phase == running:
-		if m.random.IntN(4) == 0 {
+		switch m.random.IntN(8) {
+		case 0, 1:
 			m.remove(j)
+		case 2: // as a deadlock victim, it starts over in the same session
+			j.Sending()
+			j.phase = queued
+			j.locks = []string{j.spec.First}
 		}
 	case m.random.IntN(3) > 0:
 		j.locks = []string{j.locks[0]}
@@ -204,8 +209,8 @@ func (m *model) isBlocked(j *modelJob) bool {
 		ahead := m.count(func(o *modelJob) bool { return slices.Contains(o.locks, lock) && o.age < j.age })
 		reserve := 0 // in sixths, because a job has up to three locks
 		for _, o := range m.jobs {
-			if o.phase == running && slices.Contains(o.spec.Locks, lock) {
-				reserve += 6 / len(o.spec.Locks)
+			if o.phase == running && slices.Contains(o.reservedAt, lock) {
+				reserve += 6 / len(o.reservedAt)
 			}
 		}
 		return ahead >= max(room, 1) && 6*ahead >= reserve
