@@ -77,7 +77,7 @@ func (s *scheduler) Receive(ctx actor.Context) {
 		s.tasks = nil // a restart must not spawn them again
 	case *job.Done:
 		delete(s.jobs, msg.PID)
-		s.results = append(s.results, msg)
+		s.record(msg)
 	case interrupt:
 		for pid := range s.jobs {
 			ctx.Stop(pid)
@@ -98,6 +98,23 @@ func (s *scheduler) spawn(ctx actor.Context, task job.Task) *actor.PID {
 	pid := ctx.Spawn(job.Props(s.client, task))
 	s.jobs[pid] = task
 	return pid
+}
+
+// record keeps and prints the result of a task.
+func (s *scheduler) record(done *job.Done) {
+	s.results = append(s.results, done)
+	switch {
+	case done.Err == nil && done.Skipped:
+		fmt.Println(done.Name, "was skipped, because it had already succeeded")
+	case done.Err == nil:
+		fmt.Println(done.Name, "finished")
+	case !done.Started:
+		fmt.Println(done.Name, "never ran:", done.Err)
+	case errors.Is(done.Err, context.Canceled):
+		fmt.Println(done.Name, "was interrupted:", done.Err)
+	default:
+		fmt.Println(done.Name, "failed:", done.Err)
+	}
 }
 
 // runAll returns the results in the order in which the jobs ended. When ctx is done, it drains the
@@ -121,22 +138,6 @@ func randomExport(i int) export {
 	return export{name: fmt.Sprint("job-", i), inputs: tables[1:], output: tables[0]}
 }
 
-// report prints how a job has ended.
-func report(done *job.Done) {
-	switch {
-	case done.Err == nil && done.Skipped:
-		fmt.Println(done.Name, "was skipped, because it had already succeeded")
-	case done.Err == nil:
-		fmt.Println(done.Name, "finished")
-	case !done.Started:
-		fmt.Println(done.Name, "never ran:", done.Err)
-	case errors.Is(done.Err, context.Canceled):
-		fmt.Println(done.Name, "was interrupted")
-	default:
-		fmt.Println(done.Name, "failed:", done.Err)
-	}
-}
-
 // run runs the tasks on a new engine. It returns an error unless all have succeeded.
 func run(tasks []job.Task) error {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
@@ -149,7 +150,6 @@ func run(tasks []job.Task) error {
 		return err
 	}
 	for _, done := range runAll(ctx, system, engine.Client(), tasks) {
-		report(done)
 		if done.Err != nil {
 			err = errors.New("some jobs did not succeed")
 		}

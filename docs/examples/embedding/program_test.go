@@ -97,9 +97,10 @@ func TestSecondSignalEndsAStuckProgram(t *testing.T) {
 	}
 }
 
-func Example_report() {
-	report(&job.Done{Name: "a", Result: client.Result{Skipped: true}})
-	report(&job.Done{Name: "b", Err: errDiskFull, Result: client.Result{Started: true}})
+func Example_record() {
+	var s scheduler
+	s.record(&job.Done{Name: "a", Result: client.Result{Skipped: true}})
+	s.record(&job.Done{Name: "b", Err: errDiskFull, Result: client.Result{Started: true}})
 	// Output:
 	// a was skipped, because it had already succeeded
 	// b failed: disk full

@@ -18,7 +18,7 @@ import (
 type retrier struct {
 	*scheduler
 	wrapped  actor.Actor
-	failures map[*actor.PID][]*job.Done // of each task that is being retried, by its latest job
+	failures map[*actor.PID][]*job.Done // each task's failed attempts, keyed by its latest job
 }
 
 const maxRetries = 4
@@ -55,7 +55,7 @@ func (r *retrier) Receive(ctx actor.Context) {
 		return
 	case *actor.Stopped:
 		for _, failures := range r.failures { // the scheduler was stopped during their backoff
-			r.results = append(r.results, failures[len(failures)-1])
+			r.record(failures[len(failures)-1])
 		}
 	}
 	r.wrapped.Receive(ctx)
@@ -100,7 +100,7 @@ func (d *dag) Receive(ctx actor.Context) {
 	case *actor.Stopped:
 		for _, task := range d.blocked {
 			err := fmt.Errorf("its dependencies %q did not all succeed", d.after[task.Name])
-			d.results = append(d.results, &job.Done{Name: task.Name, Err: err})
+			d.record(&job.Done{Name: task.Name, Err: err})
 		}
 	}
 	d.scheduler.Receive(ctx)

@@ -86,10 +86,15 @@ func TestRetrierReportsTheFailureIfItsRetryNeverRuns(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			locktest.Run(t, func(t *testing.T, env *locktest.Env) {
-				task := poolTask("pool", func(context.Context, *client.Group) error { return errDiskFull })
+				next := errors.New("an earlier failure")
+				task := poolTask("pool", func(context.Context, *client.Group) error {
+					err := next
+					next = errDiskFull
+					return err
+				})
 				s := newScheduler(t.Context(), env.Client, []job.Task{task})
 				pid := spawn(env.System, newRetrier(s, s))
-				synctest.Wait()
+				time.Sleep(2 * time.Second) // until the second backoff
 				if _, err := admin.New(env.Client).SetPoolSize(t.Context(), "pool", 0, true); err != nil {
 					t.Fatal(err)
 				}
@@ -99,6 +104,21 @@ func TestRetrierReportsTheFailureIfItsRetryNeverRuns(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRetryIsSkippedIfAnotherReplicaHasSucceeded(t *testing.T) {
+	locktest.Run(t, func(t *testing.T, env *locktest.Env) {
+		task := job.Task{Locks: []client.Claim{client.Lock("report", client.Once("monday"))}}
+		task.Func = func(context.Context, *client.Group) error { return errDiskFull }
+		s := newScheduler(t.Context(), env.Client, []job.Task{task})
+		spawn(env.System, newRetrier(s, s))
+		synctest.Wait()
+		if _, err := env.Client.Run(t.Context(), client.Job{Locks: task.Locks}, sleep(0)); err != nil {
+			t.Fatal(err)
+		}
+		<-s.stopped
+		wantTally(t, s.results, tally{finished: 1})
+	})
 }
 
 func TestRetrierAndDAGCombine(t *testing.T) {
