@@ -28,15 +28,9 @@ import (
 // has changed.
 var ErrNotPool = transport.ErrNotPool
 
-// The reasons of a [client.Error] that only an operator's calls return.
-const (
-	// ReasonRevisionOutOfRange means that the service does not have the events that [Client.Watch]
-	// must yield next.
-	ReasonRevisionOutOfRange client.Reason = pb.Reason_REASON_REVISION_OUT_OF_RANGE
-	// ReasonClusterState means that a backup or a change to the cluster is not possible in the
-	// cluster's current state.
-	ReasonClusterState client.Reason = pb.Reason_REASON_CLUSTER_STATE
-)
+// ReasonRevisionOutOfRange is the reason of a [client.Error] if the service does not have the
+// events that [Client.Watch] must yield next.
+const ReasonRevisionOutOfRange client.Reason = pb.Reason_REASON_REVISION_OUT_OF_RANGE
 
 // A Client makes an operator's calls. It is safe for concurrent use.
 type Client struct{ client *client.Client }

@@ -8,8 +8,8 @@ import (
 )
 
 // This file runs a task whose work is an actor (Task.Actor). Two parties share that: the job, which
-// is the actor that Run produces, and its worker, the goroutine that holds the locks. Only the job
-// can spawn a child, so the worker sends it one once the locks are held.
+// is the actor that Props describes, and its worker, the goroutine that holds the locks. Only the
+// job can spawn a child, so the worker sends it one once the locks are held.
 
 // childName is the same for every child, because Proto.Actor's persistence identifies an actor by
 // its ID.
