@@ -23,14 +23,15 @@
 //   - Ready jobs start oldest first, except that urgent and nested ones go ahead. At most
 //     maxStarting start concurrently, and fewer after a refusal; see quotaGate.
 //
-// A starting job counts as a request at all its locks, because any of them may turn out to be busy.
-// Afterward it counts only where it is queued.
+// A starting job counts as a request at its first lock, until the service says where it is queued.
+// That lets jobs start in groups, whose requests are batched. While the room is full, a starting
+// job counts at all its locks, or a whole group could pile up at each busy pool.
 //
 // Requests that never move can fill the room. So a lock is never crowded if it has no requests, or
-// fewer than its reserve. Each running job adds one request to the reserves of those of its locks
-// that other jobs use too, in equal shares. A free lock thus gets more jobs as more of them run,
-// while a stuck or exclusive lock gets only one. Jobs whose work is shorter than a round trip never
-// build up a reserve, and start one at a time.
+// fewer than its reserve. Each running job adds one request to the reserves, which it divides among
+// the locks that it has in common with other jobs. A free lock thus gets more jobs as more of them
+// run, while a stuck or exclusive lock gets only one. Jobs whose work is shorter than a round trip
+// never build up a reserve, and start one at a time.
 //
 // A refusal shrinks the room to the requests that the service has accepted, but not below
 // maxStarting, until recoveryTime has passed without another refusal. The jobs for a crowded lock
@@ -334,7 +335,7 @@ func (b *Backlog) start(j *Job) {
 	if !j.spec.Urgent {
 		j.round = b.quota.admit()
 	}
-	if len(j.spec.Locks) > 0 {
+	if b.requests >= b.room && len(j.spec.Locks) > 0 {
 		b.count(j, j.spec.Locks)
 	} else {
 		b.countAt(j, j.spec.First)

@@ -180,7 +180,7 @@ func (m *model) advance(j *modelJob) {
 			j.locks = []string{j.spec.First}
 		}
 	case m.random.IntN(3) > 0:
-		j.locks = []string{j.locks[0]}
+		j.locks = []string{j.spec.First}
 		if n := len(j.spec.Locks); n > 0 {
 			j.locks[0] = j.spec.Locks[m.random.IntN(n)]
 		}
@@ -246,11 +246,12 @@ func (m *model) check() {
 		}
 		admitted = append(admitted, j)
 	}
+	wasFull := m.count(func(j *modelJob) bool { return j.locks != nil }) >= m.room
 	for _, j := range admitted {
 		j.phase = opening
-		j.locks = j.spec.Locks
-		if j.locks == nil {
-			j.locks = []string{j.spec.First}
+		j.locks = j.countedAt
+		if wasFull && j.spec.Locks != nil && !slices.Equal(j.locks, j.spec.Locks) {
+			m.t.Fatalf("job %d %+v counts only at %v, although the room is full", j.age, j.spec, j.locks)
 		}
 	}
 
