@@ -30,8 +30,8 @@
 // Requests that never move can fill the room. So a lock is never crowded if it has no requests, or
 // fewer than its reserve. Each running job adds one request to the reserves, which it divides among
 // the locks that it has in common with other jobs. A free lock thus gets more jobs as more of them
-// run, while a stuck or exclusive lock gets only one. Jobs whose work is shorter than a round trip
-// never build up a reserve, and start one at a time.
+// run, while a stuck or exclusive lock gets only one. Jobs build up a reserve only if their work
+// takes about two round trips for each common lock. Shorter jobs start one at a time.
 //
 // A refusal shrinks the room to the requests that the service has accepted, but not below
 // maxStarting, until recoveryTime has passed without another refusal. The jobs for a crowded lock
