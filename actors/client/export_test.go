@@ -16,6 +16,13 @@ func (s *Session) Stall(d time.Duration) {
 	}
 }
 
+// StallCall makes it look as if the process had been stopped for d during the current keepalive.
+func (s *Session) StallCall(d time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.keepAlive.status = func() (time.Duration, error) { return d, nil }
+}
+
 // NumSessions returns how many sessions the client keeps in memory.
 func (c *Client) NumSessions() int {
 	c.mu.Lock()

@@ -52,9 +52,10 @@ type keepAliveState struct {
 	late   time.Duration                 // the longest delay of a timer
 	err    error                         // of the latest call that has failed
 
-	// previousGap explains why the last successful keepalive was late. It is empty if that
-	// keepalive was on time.
+	// previousGap explains the latest gap between keepalives, which ended at resumed. It is kept for
+	// a TTL, because "lkactor run" may ask for it only after its job has stopped.
 	previousGap string
+	resumed     time.Time
 }
 
 func (s *Session) keepAliveInterval() time.Duration { return min(s.ttl/3, maxKeepAliveInterval) }
@@ -293,14 +294,19 @@ func (s *Session) keepAliveFailed(err error) {
 
 func (s *Session) keepAliveSucceeded(sent time.Time) {
 	k := &s.keepAlive
-	k.previousGap = s.describeGap()
-	if k.previousGap != "" {
-		s.client.log.Warn("keepalives have resumed after a gap", "session", s.name, "gap", k.previousGap)
+	if gap := s.describeGap(); gap != "" {
+		s.client.log.Warn("keepalives have resumed after a gap", "session", s.name, "gap", gap)
+		k.previousGap = gap
+		k.resumed = time.Now()
+	} else if time.Since(k.resumed) > s.ttl {
+		k.previousGap = ""
 	}
 	k.succeeded = sent
 	k.latency = time.Since(sent)
+	// A stall between the request and its response delays the next keepalive too.
+	callLate, _ := k.status()
+	k.late = min(callLate, k.latency)
 	k.status = nil
-	k.late = 0
 	k.err = nil
 }
 

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -105,6 +106,31 @@ func TestExpiryOmitsEarlierProblems(t *testing.T) {
 		spy.on("keep_alive", loseRequest)
 		<-second.Context().Done()
 		wantMessage(t, context.Cause(second.Context()), "earlier; the later ones failed: no response$")
+	})
+}
+
+// "lkactor run" may call Expire only when its job has stopped, several keepalives after the stall.
+func TestExpiryNamesARecentStall(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		s := open(t, c, "a")
+		l := acquire(t, s, "L")
+		s.Stall(4 * time.Second)
+		time.Sleep(16 * time.Second)
+		l.Expire()
+		wantMessage(t, context.Cause(l.Context()), "stalled for at least 4s$")
+	})
+}
+
+func TestExpiryNamesAStallDuringAKeepAlive(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
+		s := open(t, spy.client, "a")
+		l := acquire(t, s, "L")
+		spy.on("keep_alive", spy.delayResponse(7*time.Second))
+		time.Sleep(6 * time.Second)
+		s.StallCall(4 * time.Second)
+		<-client.NextExtension(l)
+		l.Expire()
+		wantMessage(t, context.Cause(l.Context()), "stalled for at least 4s$")
 	})
 }
 

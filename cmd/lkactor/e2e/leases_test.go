@@ -13,7 +13,10 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
+	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
 
@@ -50,12 +53,20 @@ func TestRetriedCloseIsNoLoss(t *testing.T) {
 }
 
 func TestStalledRunStopsItsJobAndSaysWhy(t *testing.T) {
-	sh, _ := newServer(t)
+	sh, address := newServer(t)
+	operator := admin.New(dial(t, client.Config{Endpoints: []string{address}}))
 	p := sh.start(`lkactor run --lock L --ttl 3s -- ` +
 		`sh -c 'trap "echo terminated; exit" TERM; echo running; sleep 60 & wait'`)
 	p.await("running")
 	p.signal(syscall.SIGSTOP)
 	p.await("terminated")
+	// The client notices a stall only if it misses a keepalive. It has normally missed one by now,
+	// unless it was stopped after a keepalive, but before it could notify the guard.
+	await(t, "true", func() string {
+		lock, err := operator.GetLock(t.Context(), "L")
+		check(t, err)
+		return fmt.Sprint(len(lock.Holders) == 0 || lock.Holders[0].Lease.Remaining.AsDuration() <= time.Second)
+	})
 	p.signal(syscall.SIGCONT)
 	p.exits(79, "lease lost: expired: the last keepalive succeeded at .* this process was stalled")
 	sh.start("lkactor watch --after 0").await("lease-ended .* cause=(session-)?expired")
