@@ -92,6 +92,9 @@ func TestMemberStopsIfItWasRolledBack(t *testing.T) {
 		rollBack := copyDir(t, b.dir)
 		a.acquire("L")
 		c.converge()
+		// A follower can apply an entry before it has acknowledged it. Only an acknowledgment that
+		// has reached the leader is evidence of a rollback.
+		synctest.Wait()
 		b.stop()
 		rollBack()
 		wantError(t, c.start("b").awaitFailure(), b.dir+" is an old copy", "cluster replace")

@@ -125,8 +125,9 @@ func TestCloseDoesNotWaitForAStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, _ := openWithWarnings(tempDir(t))
 		proceed := stall(r, 0)
-		defer proceed()
 		r.Close()
+		proceed()
+		r.workers.Wait() // the abandoned write must end before the directory is removed
 	})
 }
 
