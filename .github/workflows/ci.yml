@@ -20,7 +20,8 @@ jobs:
     timeout-minutes: 40
     container:
       image: golang:1.26-bookworm # .ci/run installs Debian packages
-      options: --privileged --init # the integration tests create namespaces and containers
+      # The integration tests create namespaces and containers, and are faster with a large /dev/shm.
+      options: --privileged --init --shm-size 4g
     steps:
       - uses: actions/checkout@v4
       - uses: mamba-org/setup-micromamba@v2

@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/durable/internal/filetest"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/node"
 )
@@ -79,13 +80,15 @@ type fleet struct {
 }
 
 func newFleet(t *testing.T, rng *rand.Rand, trace *trace, snapshotBytes int) *fleet {
+	// The integration tests check on every machine that the log is synced.
+	newDir := sized(filetest.TempDir, filetest.SyncedTempDir)
 	f := &fleet{
 		t:             t,
 		rng:           rng,
 		trace:         trace,
 		audit:         newAudit(trace),
 		checker:       newLogChecker(trace),
-		dir:           tempDir(t),
+		dir:           newDir(t),
 		snapshotBytes: snapshotBytes,
 		freezing:      make(chan struct{}, 1),
 		members:       map[string]*simMember{},

@@ -14,13 +14,20 @@ import (
 // unsyncedDir is the name of a directory in which syncs are skipped.
 const unsyncedDir = "lkactor-unsynced"
 
+// memoryDir is where Linux has a file system in memory. The tests use it only if it has
+// minFreeBytes of room, which is enough to run all of them concurrently. A container usually has
+// 64 MB.
+const (
+	memoryDir    = "/dev/shm"
+	minFreeBytes = 2 << 30
+)
+
 // TempDir is like t.TempDir, but syncs cost nothing in the directory. The tests make tens of
-// thousands, which would take minutes on a laptop's disk. If the system has no file system in
-// memory, [Sync] and [ConfigureLog] skip the syncs, so TestMain should install them.
+// thousands, which would take minutes on a laptop's disk. If the directory cannot be in memory,
+// [Sync] and [ConfigureLog] skip the syncs, so TestMain should install them.
 func TempDir(t testing.TB) string {
 	t.Helper()
-	if dir, err := os.MkdirTemp("/dev/shm", "lkactor-test-"); err == nil {
-		t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	if dir, ok := tempDirInMemory(t); ok {
 		return dir
 	}
 	dir := filepath.Join(t.TempDir(), unsyncedDir)
@@ -28,6 +35,31 @@ func TempDir(t testing.TB) string {
 		t.Fatal(err)
 	}
 	return dir
+}
+
+// SyncedTempDir is like [TempDir], but no sync is skipped, even if that makes the test slow.
+func SyncedTempDir(t testing.TB) string {
+	if dir, ok := tempDirInMemory(t); ok {
+		return dir
+	}
+	return t.TempDir()
+}
+
+func tempDirInMemory(t testing.TB) (dir string, ok bool) {
+	if freeBytes(memoryDir) < minFreeBytes {
+		return "", false
+	}
+	dir, err := os.MkdirTemp(memoryDir, "lkactor-test-")
+	if err != nil {
+		return "", false
+	}
+	t.Cleanup(func() {
+		// As with t.TempDir, this exposes a goroutine that is still writing.
+		if err := os.RemoveAll(dir); err != nil {
+			t.Error(err)
+		}
+	})
+	return dir, true
 }
 
 // SkipsSyncs reports whether path is in a directory of [TempDir] whose syncs are skipped.
