@@ -19,12 +19,14 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/testutil/envtest"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 const defaultTTL = 15 * time.Second
 
 func TestMain(m *testing.M) {
+	envtest.Clear()
 	_ = flag.Set("test.parallel", "8") // the parallel tests mostly wait for timeouts
 	goleak.VerifyTestMain(m)
 }

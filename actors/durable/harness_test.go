@@ -32,6 +32,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/durable/internal/filetest"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/node"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/store"
+	"github.com/leasekeeper/lkactor/actors/testutil/envtest"
 	"github.com/leasekeeper/lkactor/actors/testutil/randomlog"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer"
@@ -59,6 +60,7 @@ func sized[T any](sample, full T) T {
 const testSegmentBytes = 32 << 10
 
 func TestMain(m *testing.M) {
+	envtest.Clear()
 	debug.SetGCPercent(400) // the tests allocate heavily but retain little
 	wal.SegmentSizeBytes = testSegmentBytes
 	files.Sync = syncOnSimDisk

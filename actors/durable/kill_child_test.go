@@ -20,7 +20,7 @@ import (
 
 const (
 	// childEnv makes the test binary run one member. Its value is a childConfig in JSON.
-	childEnv = "LKACTOR_TEST_MEMBER"
+	childEnv = "DURABLE_TEST_MEMBER"
 
 	// The jobs compete for contendedLocks locks. They also take locks with unique names, which they
 	// keep or release at once.

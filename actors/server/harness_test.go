@@ -24,6 +24,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/testutil/envtest"
 	"github.com/leasekeeper/lkactor/actors/testutil/journaltest"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/access"
@@ -31,6 +32,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	envtest.Clear()
 	_ = flag.Set("test.parallel", "16") // the parallel tests mostly wait for elections and timeouts
 	debug.SetGCPercent(400)             // the tests allocate heavily but retain little
 	m.Run()

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/testutil/envtest"
 	"github.com/leasekeeper/lkactor/bench/internal/harness"
 )
 
@@ -36,6 +37,7 @@ var bugs = []struct {
 
 func TestMain(m *testing.M) {
 	unshare()
+	envtest.Clear()
 	m.Run()
 }
 

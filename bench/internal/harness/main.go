@@ -18,6 +18,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/testutil/envtest"
 	"github.com/leasekeeper/lkactor/bench/internal/report"
 )
 
@@ -39,6 +40,7 @@ func Main(b Benchmark) {
 	save := flag.Bool("save", false, "update bench/results and docs/internals/performance.md")
 	flag.Parse()
 	log.SetFlags(log.Ltime)
+	envtest.Clear()
 	dir, err := os.MkdirTemp("", "lkactor-bench-")
 	if err != nil {
 		log.Fatal(err)
@@ -90,7 +92,9 @@ func Root() (string, error) {
 // Build runs "go build" in dir.
 func Build(dir string, args ...string) error {
 	args = append([]string{"build", "-C", dir}, args...)
-	if out, err := exec.Command("go", args...).CombinedOutput(); err != nil {
+	cmd := exec.Command("go", args...)
+	cmd.Env = envtest.Original()
+	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("go build: %w\n%s", err, out)
 	}
 	return nil

@@ -136,7 +136,7 @@ func TestHTTPSProxy(t *testing.T) {
 	}))
 	defer tunnel.Close()
 
-	sh.env = append(sh.env, "HTTPS_PROXY="+tunnel.URL, "NO_PROXY=", "no_proxy=", "LKACTOR_SERVER=example.com:7411")
+	sh.env = append(sh.env, "HTTPS_PROXY="+tunnel.URL, "LKACTOR_SERVER=example.com:7411")
 	sh.run("lkactor run --ca ca.pem --lock a -- echo ran", 0, "^ran")
 	sh.run("lkactor cluster status --ca ca.pem", 1, "in-memory")
 }
@@ -167,7 +167,7 @@ func TestErrorNamesTheProxy(t *testing.T) {
 	defer proxy.Close()
 
 	address := proxy.Listener.Addr().String()
-	sh.env = append(sh.env, "HTTPS_PROXY=http://user:secret@"+address, "NO_PROXY=", "no_proxy=")
+	sh.env = append(sh.env, "HTTPS_PROXY=http://user:secret@"+address)
 	sh.await("lkactor cluster status --server refused.test:1,silent.test:1 --connect-timeout 500ms || echo $?",
 		`\(refused.test:1 via proxy `+address+`: HTTP 403 for CONNECT; silent.test:1 via proxy `+address+
 			`: no response.*\nCheck HTTPS_PROXY.*\n69\n$`)

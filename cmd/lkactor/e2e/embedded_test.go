@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/leasekeeper/lkactor/actors/testutil/envtest"
 )
 
 // This test compiles code, so it does not run in parallel with those that depend on timing.
@@ -16,6 +18,7 @@ func TestEmbeddedEngineGuide(t *testing.T) {
 
 	// The example is built first, because killing "go run" would leave it running.
 	clone := newShell(t)
+	clone.env = envtest.Original()
 	clone.dir = repositoryRoot
 	build := "go build -C docs/examples -o " + filepath.Join(sh.dir, "daemon")
 	clone.run(strings.Replace(blocks[0].script, "go run -C docs/examples", build, 1), 0, "")

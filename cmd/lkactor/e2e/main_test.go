@@ -12,6 +12,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/leasekeeper/lkactor/actors/testutil/envtest"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/command"
 )
 
@@ -33,6 +34,7 @@ func (s suite) Run() int {
 	// low.
 	_ = flag.Set("test.parallel", "8")
 
+	envtest.Clear()
 	// With this variable, a slow test would find reports of long waits in its output.
 	_ = os.Unsetenv("CI")
 
@@ -51,7 +53,9 @@ func (s suite) Run() int {
 func TestPackageInitIsCheap(t *testing.T) {
 	const maxBytes = 4096
 	cmd := exec.Command("lkactor", "version")
-	cmd.Env = append(os.Environ(), "GODEBUG=inittrace=1")
+	// The trace also counts what the runtime allocates meanwhile to start threads and the garbage
+	// collector's workers, which depends on the number of cores.
+	cmd.Env = append(os.Environ(), "GODEBUG=inittrace=1", "GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=off")
 	trace, err := cmd.CombinedOutput()
 	line := regexp.MustCompile(`(?m)^init github\.com/leasekeeper/lkactor/(\S+) .* (\d+) bytes`)
 	packages := line.FindAllStringSubmatch(string(trace), -1)

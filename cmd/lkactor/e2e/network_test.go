@@ -16,7 +16,7 @@ import (
 )
 
 // inNamespace is set in the child process in which TestPartitions has its own network.
-const inNamespace = "LKACTOR_TEST_IN_NAMESPACE"
+const inNamespace = "E2E_IN_NAMESPACE"
 
 // partitionTime is long enough for the members to elect a new leader.
 const partitionTime = 3 * time.Second

@@ -20,6 +20,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/server"
+	"github.com/leasekeeper/lkactor/actors/testutil/envtest"
 )
 
 const (
@@ -36,6 +37,7 @@ var names = []string{"a", "b", "c"}
 func TestMain(m *testing.M) {
 	switch role := os.Getenv(roleVariable); role {
 	case "":
+		envtest.Clear()
 		m.Run()
 	case "main":
 		go readLines(nil)
@@ -131,9 +133,10 @@ func newHarness(t *testing.T, withEtcd bool) *harness {
 		endpoints = append(endpoints, h.endpoints[name])
 	}
 	h.list = strings.Join(entries, ",")
-	out, err := exec.Command("go", "run", "-C", "../../..", "./cmd/lkactor",
-		"cluster", "init", filepath.Join(h.dir, "certs"), "--members", h.list).CombinedOutput()
-	if err != nil {
+	cmd := exec.Command("go", "run", "-C", "../../..", "./cmd/lkactor",
+		"cluster", "init", filepath.Join(h.dir, "certs"), "--members", h.list)
+	cmd.Env = envtest.Original()
+	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 

@@ -16,6 +16,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/testutil/envtest"
 )
 
 // runMainEnv makes the test binary act as the daemon.
@@ -26,6 +27,7 @@ func TestMain(m *testing.M) {
 		main()
 		return
 	}
+	envtest.Clear()
 	m.Run()
 }
 

@@ -22,6 +22,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/job"
+	"github.com/leasekeeper/lkactor/actors/testutil/envtest"
 )
 
 const (
@@ -35,6 +36,7 @@ func TestMain(m *testing.M) {
 	if address := os.Getenv(engineVariable); address != "" {
 		work(address)
 	}
+	envtest.Clear()
 	m.Run()
 }
 

@@ -11,6 +11,13 @@ from simulation import Simulation, simulated
 import lkactor
 
 
+def pytest_configure():
+    """Unset the user's settings, before any test module or fixture can read them."""
+    for name in list(os.environ):
+        if name.startswith(("LKACTOR_", "PG", "CELERY_", "AIRFLOW", "DJANGO_")) or name.upper().endswith("_PROXY"):
+            del os.environ[name]
+
+
 @pytest.fixture(scope="session")
 def ports():
     """Free ports below the ephemeral range. A UDP socket reserves each for this worker."""
@@ -25,13 +32,6 @@ def ports():
 
     with ExitStack() as reserved:
         yield generate()
-
-
-@pytest.fixture(autouse=True)
-def clean_environment(monkeypatch):
-    for name in list(os.environ):
-        if name.startswith("LKACTOR_") or name.upper().endswith("_PROXY"):
-            monkeypatch.delenv(name)
 
 
 @pytest.fixture

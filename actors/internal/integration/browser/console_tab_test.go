@@ -15,6 +15,8 @@ import (
 	"github.com/chromedp/cdproto/log"
 	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
+
+	"github.com/leasekeeper/lkactor/actors/testutil/envtest"
 )
 
 const (
@@ -42,6 +44,7 @@ var consoleBrowser = sync.OnceValues(func() (context.Context, error) {
 })
 
 func TestMain(m *testing.M) {
+	envtest.Clear()
 	defer func() { stopConsoleBrowser() }()
 	m.Run()
 }

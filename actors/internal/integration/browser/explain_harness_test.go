@@ -16,6 +16,8 @@ import (
 	"github.com/chromedp/cdproto/network"
 	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
+
+	"github.com/leasekeeper/lkactor/actors/testutil/envtest"
 )
 
 const repository = "../../../.."
@@ -30,6 +32,7 @@ type explainBrowser struct {
 func startExplainBrowser(t *testing.T) explainBrowser {
 	binary := filepath.Join(t.TempDir(), "lkactor")
 	build := exec.Command("go", "build", "-C", repository, "-o", binary, "./cmd/lkactor")
+	build.Env = envtest.Original()
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("go build: %v\n%s", err, out)
 	}

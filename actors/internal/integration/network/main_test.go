@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/leasekeeper/lkactor/actors/testutil/envtest"
 )
 
 const (
@@ -52,6 +54,7 @@ func runTests(m *testing.M) error {
 	if out, err := build.CombinedOutput(); err != nil {
 		return fmt.Errorf("go build: %w\n%s", err, out)
 	}
+	envtest.Clear()
 
 	// The tests mostly wait, so several can share a core. With more than this on two slow cores, a
 	// member takes seconds to start, and jobs lose their leases.

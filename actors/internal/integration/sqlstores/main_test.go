@@ -24,6 +24,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/fence"
 	"github.com/leasekeeper/lkactor/actors/fence/sqlfence"
+	"github.com/leasekeeper/lkactor/actors/testutil/envtest"
 	"github.com/leasekeeper/lkactor/actors/testutil/sqltest"
 )
 
@@ -38,6 +39,7 @@ func TestMain(m *testing.M) {
 		runChild(os.Args[1:])
 		return
 	}
+	envtest.Clear()
 	_ = mysql.SetLogger(&mysql.NopLogger{}) // it would log every broken connection
 	m.Run()
 	for _, s := range running {

@@ -1,0 +1,14 @@
+//go:build integration
+
+package main
+
+import (
+	"testing"
+
+	"github.com/leasekeeper/lkactor/actors/testutil/envtest"
+)
+
+func TestMain(m *testing.M) {
+	envtest.Clear()
+	m.Run()
+}
