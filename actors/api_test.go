@@ -126,8 +126,8 @@ func TestExamplesAndGuidesImportOnlyActors(t *testing.T) {
 	for _, name := range names {
 		for _, match := range ownImport.FindAllStringSubmatch(read(t, name), -1) {
 			imported := strings.TrimPrefix(match[1], "/")
-			startsTestServers := strings.HasSuffix(imported, "/sqltest") || strings.HasSuffix(imported, "/miniotest")
-			if !slices.Contains(publicPackages, imported) && !startsTestServers {
+			supportsTests := slices.Contains([]string{"envtest", "miniotest", "sqltest"}, path.Base(imported))
+			if !slices.Contains(publicPackages, imported) && !supportsTests {
 				t.Errorf("%s imports %s, which is not part of the API", name, imported)
 			}
 		}

@@ -20,8 +20,7 @@ jobs:
     timeout-minutes: 40
     container:
       image: golang:1.26-bookworm # .ci/run installs Debian packages
-      # The integration tests create namespaces and containers, and are faster with a large /dev/shm.
-      options: --privileged --init --shm-size 4g
+      options: --privileged --init # the integration tests create namespaces and containers
     steps:
       - uses: actions/checkout@v4
       - uses: mamba-org/setup-micromamba@v2

@@ -52,10 +52,10 @@ type keepAliveState struct {
 	late   time.Duration                 // the longest delay of a timer
 	err    error                         // of the latest call that has failed
 
-	// previousGap explains the latest gap between keepalives, which ended at resumed. It is kept for
-	// a TTL, because "lkactor run" may ask for it only after its job has stopped.
+	// previousGap explains the latest gap between keepalives. It is kept for a TTL, because
+	// "lkactor run" may ask for it only after its job has stopped.
 	previousGap string
-	resumed     time.Time
+	resumed     time.Time // when that gap ended
 }
 
 func (s *Session) keepAliveInterval() time.Duration { return min(s.ttl/3, maxKeepAliveInterval) }
@@ -303,7 +303,8 @@ func (s *Session) keepAliveSucceeded(sent time.Time) {
 	}
 	k.succeeded = sent
 	k.latency = time.Since(sent)
-	// A stall between the request and its response delays the next keepalive too.
+	// A stall between the request and its response delays the next keepalive too. An earlier stall
+	// does not, so the latency is the limit.
 	callLate, _ := k.status()
 	k.late = min(callLate, k.latency)
 	k.status = nil

@@ -134,6 +134,20 @@ func TestExpiryNamesAStallDuringAKeepAlive(t *testing.T) {
 	})
 }
 
+func TestExpiryOmitsAStallBeforeASuccessfulRetry(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
+		s := open(t, spy.client, "a")
+		l := acquire(t, s, "L")
+		spy.next("keep_alive", loseRequest)
+		time.Sleep(6 * time.Second)
+		s.StallCall(4 * time.Second)
+		<-client.NextExtension(l)
+		spy.on("keep_alive", loseRequest)
+		<-l.Context().Done()
+		wantMessage(t, context.Cause(l.Context()), "earlier; the later ones failed: no response$")
+	})
+}
+
 func TestExpiryNamesBothAStallAndARejection(t *testing.T) {
 	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
 		s := open(t, spy.client, "a")

@@ -92,8 +92,8 @@ func TestMemberStopsIfItWasRolledBack(t *testing.T) {
 		rollBack := copyDir(t, b.dir)
 		a.acquire("L")
 		c.converge()
-		// A follower can apply an entry before it has acknowledged it. Only an acknowledgment that
-		// has reached the leader is evidence of a rollback.
+		// The other two members can commit the entry while b's acknowledgment is still in its queue.
+		// Without that acknowledgment, the leader would have no evidence of a rollback.
 		synctest.Wait()
 		b.stop()
 		rollBack()

@@ -5,28 +5,32 @@ package envtest
 import (
 	"os"
 	"regexp"
-	"slices"
 	"strings"
 )
 
-// settings matches the variables that name a proxy, or that configure lkactor or a program that the
-// tests run.
-var settings = regexp.MustCompile(`^(LKACTOR_|AWS_|MINIO_|ETCD_|OTEL_|PG|MYSQL_|KUBE)|(?i:_proxy)$`)
+// proxies has the proxy variables that Clear has unset, as "name=value".
+var proxies []string
 
-var original = os.Environ()
-
-// Clear unsets the variables that could change the result of a test, or point it at one of the
-// user's services. Call it from TestMain, because package net/http reads the proxy's variables only
-// once. A test binary that also acts as a child process must not call it in that role.
+// Clear unsets the variables that name a proxy, or that configure lkactor or a program that the
+// tests run. They could change a result, or point a test at one of the user's services.
+//
+// Call it from TestMain, because package net/http reads the proxy variables only once. It then also
+// runs in a test binary that is started as a child, so a variable that selects the child's role
+// must not begin with LKACTOR_.
 func Clear() {
+	setting := regexp.MustCompile(`^(LKACTOR_|AWS_|MINIO_|ETCD_|OTEL_|PG|MYSQL_|KUBE)`)
 	for _, entry := range os.Environ() {
 		name, _, _ := strings.Cut(entry, "=")
-		if settings.MatchString(name) {
+		isProxy := strings.HasSuffix(strings.ToUpper(name), "_PROXY")
+		if isProxy {
+			proxies = append(proxies, entry)
+		}
+		if isProxy || setting.MatchString(name) {
 			_ = os.Unsetenv(name) // it fails only for an invalid name
 		}
 	}
 }
 
-// Original returns the environment with which the process started. It is for the go command, which
-// may need the user's proxy to download modules.
-func Original() []string { return slices.Clone(original) }
+// WithProxy returns the current environment and the user's proxy variables. It is for the go
+// command, which may have to download modules.
+func WithProxy() []string { return append(os.Environ(), proxies...) }

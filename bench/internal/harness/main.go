@@ -93,7 +93,7 @@ func Root() (string, error) {
 func Build(dir string, args ...string) error {
 	args = append([]string{"build", "-C", dir}, args...)
 	cmd := exec.Command("go", args...)
-	cmd.Env = envtest.Original()
+	cmd.Env = envtest.WithProxy()
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("go build: %w\n%s", err, out)
 	}

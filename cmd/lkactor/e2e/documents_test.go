@@ -166,7 +166,7 @@ func TestInstallation(t *testing.T) {
 	clone.run(script("--version"), 0, `^lkactor \S+`)
 
 	module := newShell(t)
-	module.env = envtest.Original()
+	module.env = envtest.WithProxy()
 	module.write("go.sum", readDocument(t, "go.sum")) // so that Go needs no checksum database
 	module.write("main.go", codeBlocks(t, "docs/guides/go.md", "go")[0])
 	module.run(strings.Replace(script("go mod init"), "/path/to/the/clone", root, 1), 0, "")

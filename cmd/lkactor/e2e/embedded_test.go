@@ -18,7 +18,7 @@ func TestEmbeddedEngineGuide(t *testing.T) {
 
 	// The example is built first, because killing "go run" would leave it running.
 	clone := newShell(t)
-	clone.env = envtest.Original()
+	clone.env = envtest.WithProxy()
 	clone.dir = repositoryRoot
 	build := "go build -C docs/examples -o " + filepath.Join(sh.dir, "daemon")
 	clone.run(strings.Replace(blocks[0].script, "go run -C docs/examples", build, 1), 0, "")

@@ -60,8 +60,8 @@ func TestStalledRunStopsItsJobAndSaysWhy(t *testing.T) {
 	p.await("running")
 	p.signal(syscall.SIGSTOP)
 	p.await("terminated")
-	// The client notices a stall only if it misses a keepalive. It has normally missed one by now,
-	// unless it was stopped after a keepalive, but before it could notify the guard.
+	// Wait until a keepalive is overdue, because only then does the client notice a stall. That is
+	// already so, unless run was stopped between a keepalive and its next message to the guard.
 	await(t, "true", func() string {
 		lock, err := operator.GetLock(t.Context(), "L")
 		check(t, err)

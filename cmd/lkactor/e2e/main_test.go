@@ -2,9 +2,11 @@ package e2e
 
 import (
 	"flag"
+	"log"
 	"os"
 	"os/exec"
 	"os/signal"
+	"path/filepath"
 	"regexp"
 	"strconv"
 	"syscall"
@@ -35,6 +37,12 @@ func (s suite) Run() int {
 	_ = flag.Set("test.parallel", "8")
 
 	envtest.Clear()
+	testdata, err := filepath.Abs("testdata")
+	if err != nil {
+		log.Fatal(err)
+	}
+	_ = os.Setenv("CURL_HOME", testdata) // so that curl ignores the user's .curlrc
+
 	// With this variable, a slow test would find reports of long waits in its output.
 	_ = os.Unsetenv("CI")
 

@@ -135,7 +135,7 @@ func newHarness(t *testing.T, withEtcd bool) *harness {
 	h.list = strings.Join(entries, ",")
 	cmd := exec.Command("go", "run", "-C", "../../..", "./cmd/lkactor",
 		"cluster", "init", filepath.Join(h.dir, "certs"), "--members", h.list)
-	cmd.Env = envtest.Original()
+	cmd.Env = envtest.WithProxy()
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}

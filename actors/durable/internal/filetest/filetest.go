@@ -14,13 +14,12 @@ import (
 // unsyncedDir is the name of a directory in which syncs are skipped.
 const unsyncedDir = "lkactor-unsynced"
 
-// memoryDir is where Linux has a file system in memory. The tests use it only if it has
-// minFreeBytes of room, which is enough to run all of them concurrently. A container usually has
-// 64 MB.
-const (
-	memoryDir    = "/dev/shm"
-	minFreeBytes = 2 << 30
-)
+// memoryDir is where Linux has a file system in memory. This package's tests replace it.
+var memoryDir = "/dev/shm"
+
+// minFreeBytes is the free space that memoryDir needs, so that all tests can run concurrently.
+// Docker's default is only 64 MB.
+const minFreeBytes = 2 << 30
 
 // TempDir is like t.TempDir, but syncs cost nothing in the directory. The tests make tens of
 // thousands, which would take minutes on a laptop's disk. If the directory cannot be in memory,

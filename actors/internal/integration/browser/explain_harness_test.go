@@ -32,7 +32,7 @@ type explainBrowser struct {
 func startExplainBrowser(t *testing.T) explainBrowser {
 	binary := filepath.Join(t.TempDir(), "lkactor")
 	build := exec.Command("go", "build", "-C", repository, "-o", binary, "./cmd/lkactor")
-	build.Env = envtest.Original()
+	build.Env = envtest.WithProxy()
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("go build: %v\n%s", err, out)
 	}

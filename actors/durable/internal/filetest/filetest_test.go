@@ -1,0 +1,13 @@
+package filetest
+
+import "testing"
+
+func TestOnlyTempDirSkipsSyncsOnADisk(t *testing.T) {
+	memoryDir = "missing"
+	if dir := TempDir(t); !SkipsSyncs(dir) {
+		t.Errorf("TempDir returned %s, where syncs are not skipped", dir)
+	}
+	if dir := SyncedTempDir(t); SkipsSyncs(dir) {
+		t.Errorf("SyncedTempDir returned %s, where syncs are skipped", dir)
+	}
+}
