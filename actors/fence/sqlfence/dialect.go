@@ -74,7 +74,8 @@ var dialects = map[Dialect]*statements{
 		//
 		// The row is updated even if the token is equal. Under snapshot isolation, a transaction
 		// that has waited for the row then gets a serialization failure. It would otherwise
-		// continue with a snapshot from before its predecessor's commit.
+		// continue with a snapshot from before its predecessor's commit. The trigger of
+		// docs/deploy/fence.sql also relies on that update (P7).
 		raiseToken: `INSERT INTO lkactor_fence AS f (scope, token) VALUES ($1, $2)
 			ON CONFLICT (scope) DO UPDATE SET token = GREATEST(f.token, excluded.token) RETURNING token`,
 		selectToken: `SELECT token FROM lkactor_fence WHERE scope = $1`,

@@ -92,7 +92,8 @@ func (f *Fence) tryCreateTable(ctx context.Context, statement string) error {
 // or panics, Guard rolls back both its writes and the token.
 //
 // Other calls for the same scope wait until the transaction ends, so fn should be short. The
-// callback sees everything that earlier calls committed.
+// callback sees everything that earlier calls committed. In PostgreSQL, it may write to the tables
+// that the trigger lkactor_require_fence protects for scope.
 //
 // The callback must return the error of any failed statement. It must not end the transaction, run
 // a statement that commits implicitly (such as CREATE TABLE in MySQL), or call Guard for the same

@@ -25,7 +25,8 @@ _SQLITE_SCHEMA = """CREATE TABLE IF NOT EXISTS lkactor_fence (
 _PSYCOPG2_LEVELS = {1: "READ COMMITTED", 2: "REPEATABLE READ", 3: "SERIALIZABLE", 4: "READ UNCOMMITTED"}
 # Both statements lock the row until the transaction ends, so no newer holder can write between the
 # check and the writes (P2). They update it even for an equal token, so that a transaction that has
-# waited for the row cannot continue with an old snapshot.
+# waited for the row cannot continue with an old snapshot. The trigger of docs/deploy/fence.sql also
+# relies on that update (P7).
 _POSTGRESQL_RAISE = """INSERT INTO lkactor_fence AS f (scope, token) VALUES (%s, %s)
     ON CONFLICT (scope) DO UPDATE SET token = GREATEST(f.token, excluded.token) RETURNING token"""
 _SQLITE_RAISE = """INSERT INTO lkactor_fence (scope, token) VALUES (?, ?)
@@ -46,6 +47,8 @@ def fenced(connection: Any, lease: Lease | tuple[str, int], *more: Lease | tuple
     lease is a Lease or a (scope, token) pair. If the database has accepted a higher token, this
     raises StaleTokenError instead of running the block (F1). It commits at the end of the block,
     or rolls back if the block raises. The block itself must do neither.
+
+    An ORM's session or connection raises TypeError, because the ORM can write after the block.
     """
     # All transactions lock these rows in the same order, so that they cannot deadlock on them.
     tokens = sorted(map(_scope_and_token, (lease, *more)))
@@ -90,6 +93,12 @@ def _is_sqlite(connection: Any) -> bool:
     return "sqlite3" in sys.modules and isinstance(connection, sys.modules["sqlite3"].Connection)
 
 
+def _is_synchronous_psycopg(connection: Any) -> bool:
+    # This checks attributes instead of the type, because tracing libraries wrap connections.
+    info = getattr(connection, "info", None)
+    return hasattr(info, "transaction_status") and not hasattr(connection, "__aenter__")
+
+
 def _begin(connection: Any) -> str:
     """Return a BEGIN statement that keeps the isolation level of a PostgreSQL connection."""
     level = connection.isolation_level
@@ -106,8 +115,14 @@ def _transaction(connection: Any) -> Iterator[Any]:
     explicit = getattr(connection, "autocommit", None) is not False
     if _is_sqlite(connection):
         busy = explicit and connection.in_transaction  # with autocommit off, one is always open
-    else:
+    elif _is_synchronous_psycopg(connection):
         busy = not connection.closed and connection.info.transaction_status != 0
+    else:
+        raise TypeError(
+            f"expected a synchronous psycopg, psycopg2 or sqlite3 connection, got {type(connection).__name__}; "
+            "with an ORM or another PostgreSQL driver, install fence.sql and begin each of your transactions with "
+            "SELECT lkactor_fence(scope, token); see docs/guides/fencing.md"
+        )
     if busy:
         raise Error("the connection is already in a transaction; commit or roll back first")
     pid = os.getpid()  # a forked child shares the connection, and must not end the transaction

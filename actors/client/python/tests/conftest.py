@@ -1,8 +1,12 @@
+import glob
 import os
+import shutil
 import socket
 import subprocess
+import tempfile
 import time
 from contextlib import ExitStack, suppress
+from pathlib import Path
 
 import pytest
 from harness import LONG_TTL, Proxy, Relay, Server, background, eventually
@@ -32,6 +36,24 @@ def ports():
 
     with ExitStack() as reserved:
         yield generate()
+
+
+@pytest.fixture(scope="session")
+def postgres():
+    initdb = shutil.which("initdb") or max(glob.glob("/usr/lib/postgresql/*/bin/initdb"), default=None)
+    assert initdb, "PostgreSQL is not installed"
+    user = "nobody" if os.getuid() == 0 else None  # PostgreSQL refuses to run as root
+    with tempfile.TemporaryDirectory() as data:
+
+        def run(program, *args):
+            subprocess.run([Path(initdb).with_name(program), "-D", data, *args], user=user, cwd=data, check=True)
+
+        if user:
+            shutil.chown(data, user)
+        run("initdb", "-U", "postgres", "-A", "trust", "-E", "UTF8", "--no-locale", "--no-sync")
+        run("pg_ctl", "start", "-l", "log", "-o", f"-F -h '' -k {data}")
+        yield f"host={data} dbname=postgres user=postgres"
+        run("pg_ctl", "stop", "-m", "immediate")
 
 
 @pytest.fixture

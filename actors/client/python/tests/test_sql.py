@@ -1,13 +1,7 @@
-import glob
-import os
-import shutil
 import signal
 import sqlite3
-import subprocess
 import sys
-import tempfile
 from contextlib import ExitStack, closing
-from pathlib import Path
 
 import psycopg
 import psycopg2
@@ -15,24 +9,6 @@ import pytest
 from harness import EXAMPLES, TIMEOUT, Job, background, eventually
 
 import lkactor
-
-
-@pytest.fixture(scope="session")
-def postgres():
-    initdb = shutil.which("initdb") or max(glob.glob("/usr/lib/postgresql/*/bin/initdb"), default=None)
-    assert initdb, "PostgreSQL is not installed"
-    user = "nobody" if os.getuid() == 0 else None  # PostgreSQL refuses to run as root
-    with tempfile.TemporaryDirectory() as data:
-
-        def run(program, *args):
-            subprocess.run([Path(initdb).with_name(program), "-D", data, *args], user=user, cwd=data, check=True)
-
-        if user:
-            shutil.chown(data, user)
-        run("initdb", "-U", "postgres", "-A", "trust", "-E", "UTF8", "--no-locale", "--no-sync")
-        run("pg_ctl", "start", "-l", "log", "-o", f"-F -h '' -k {data}")
-        yield f"host={data} user=postgres"
-        run("pg_ctl", "stop", "-m", "immediate")
 
 
 @pytest.fixture

@@ -41,7 +41,8 @@ func TestDocumentedPsqlCommands(t *testing.T) {
 	run := func(script, token, wantError string) {
 		t.Helper()
 		cmd := exec.CommandContext(h.ctx, "sh", "-c", script)
-		cmd.Env = append(os.Environ(), "PGHOST="+host, "PGPORT="+port, "PGUSER=postgres",
+		cmd.Dir = "../../../.."
+		cmd.Env = append(os.Environ(), "PGHOST="+host, "PGPORT="+port, "PGUSER=postgres", "PSQLRC="+os.DevNull,
 			"LKACTOR_SCOPE="+scope, "LKACTOR_TOKEN="+token)
 		out, err := cmd.CombinedOutput()
 		failed := err != nil
@@ -59,7 +60,9 @@ func TestDocumentedPsqlCommands(t *testing.T) {
 	h.exec(`DROP TABLE IF EXISTS lkactor_fence, export;
 		CREATE TABLE export (day date, total int); INSERT INTO export VALUES ('2026-03-01', 0)`)
 
+	defer h.exec("DROP TABLE lkactor_fence") // the other tests run without its trigger
 	run(create, "", "")
+	run(`psql -c "UPDATE export SET total = 1"`, "", "not fenced")
 	run(write, "", "LKACTOR_TOKEN") // as in a job with several locks
 	wantTotal("0")
 	run(write, "71", "")
