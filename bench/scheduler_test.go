@@ -12,7 +12,7 @@ import (
 
 // exchangeVariable names the file from which a test reads its load, and to which it then writes the
 // figures.
-const exchangeVariable = "LKACTOR_BENCH_WORKLOAD"
+const exchangeVariable = "BENCH_WORKLOAD"
 
 // runInTest passes load to the named test in another process of this program, because only a test
 // can have a fake clock.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/job"
+	"github.com/leasekeeper/lkactor/actors/testutil/envtest"
 )
 
 // roleVariable makes the test binary run as one of the programs.
@@ -38,6 +39,7 @@ func TestMain(m *testing.M) {
 		program()
 		return
 	}
+	envtest.Clear()
 	m.Run()
 }
 
