@@ -60,9 +60,9 @@ func (c *child) spawn(job actor.Context) bool {
 	return true
 }
 
-// onStopping returns a copy of props that calls fn when the actor with the given ID receives
+// onStopping returns an option that calls fn when the actor with the given ID receives
 // Stopping. A parent has no other way to learn that its child has stopped itself and is stuck.
-func onStopping(props *actor.Props, id string, fn func()) *actor.Props {
+func onStopping(id string, fn func()) actor.PropsOption {
 	middleware := func(next actor.ReceiverFunc) actor.ReceiverFunc {
 		return func(ctx actor.ReceiverContext, envelope *actor.MessageEnvelope) {
 			// A router passes its props on to its routees, which may stop at any time.
@@ -72,5 +72,5 @@ func onStopping(props *actor.Props, id string, fn func()) *actor.Props {
 			next(ctx, envelope)
 		}
 	}
-	return props.Clone(actor.WithReceiverMiddleware(middleware))
+	return actor.WithReceiverMiddleware(middleware)
 }

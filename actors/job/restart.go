@@ -1,6 +1,8 @@
 package job
 
 import (
+	"sync"
+
 	"github.com/asynkron/protoactor-go/actor"
 	"github.com/asynkron/protoactor-go/ctxext"
 
@@ -29,25 +31,15 @@ func (s *restartState) add(r client.Result) {
 	s.result = r
 }
 
-var (
-	restartStateID = ctxext.NextContextExtensionID()
-	paddingID      = ctxext.NextContextExtensionID()
-)
+// restartStateID allocates its ID when the first job starts, so that the host's packages get the
+// lowest IDs. Only the first two can be read while they are unset; Context.Get panics for others.
+var restartStateID = sync.OnceValue(ctxext.NextContextExtensionID)
 
-func (*restartState) ExtensionID() ctxext.ContextExtensionID { return restartStateID }
+func (*restartState) ExtensionID() ctxext.ContextExtensionID { return restartStateID() }
 
-// padding makes room for a restartState. Context.Get panics for an ID beyond the end of the
-// context's table, and only Context.Set grows the table.
-type padding struct{}
-
-func (padding) ExtensionID() ctxext.ContextExtensionID { return paddingID }
+// initRestartState runs when a job is spawned, and not again when it restarts.
+func initRestartState(ctx actor.Context) { ctx.Set(new(restartState)) }
 
 func restartStateOf(ctx actor.Context) *restartState {
-	ctx.Set(padding{})
-	state, ok := ctx.Get(restartStateID).(*restartState)
-	if !ok {
-		state = new(restartState)
-		ctx.Set(state)
-	}
-	return state
+	return ctx.Get(restartStateID()).(*restartState)
 }

@@ -46,7 +46,8 @@ func Props(c *client.Client, t Task, opts ...actor.PropsOption) *actor.Props {
 	}
 	t.Locks = slices.Clone(t.Locks)
 	t.Metadata = maps.Clone(t.Metadata)
-	return actor.PropsFromProducer(func() actor.Actor { return &jobActor{client: c, task: t} }, opts...)
+	producer := func() actor.Actor { return &jobActor{client: c, task: t} }
+	return actor.PropsFromProducer(producer, actor.WithOnInit(initRestartState)).Configure(opts...)
 }
 
 // Internal messages to a jobActor, apart from *child. Each restart creates a new incarnation of the
@@ -89,7 +90,7 @@ func (a *jobActor) Receive(ctx actor.Context) {
 			return
 		}
 		if a.worker.panicked != nil && restartStateOf(ctx).restarts < maxRestarts {
-			ctx.Send(ctx.Self(), resumed(msg))
+			a.worker.send(resumed(msg))
 			panic(a.worker.panicked.Value)
 		}
 		a.finish(ctx)
@@ -110,8 +111,10 @@ func (a *jobActor) Receive(ctx actor.Context) {
 	case *actor.Stopping:
 		restartStateOf(ctx).stopping = true
 		a.endIncarnation(ctx)
-	case *actor.Stopped, actor.AutoRespond:
+	case *actor.Stopped, *actor.ReceiveTimeout, actor.AutoRespond:
 		// These are meant for the job itself.
+	case actor.MessageBatch:
+		// The mailbox has already delivered each of its messages, and the parent's would do so again.
 	default:
 		if a.task.Actor != nil && hasParent(ctx) && !restartStateOf(ctx).reported {
 			ctx.Forward(ctx.Parent())

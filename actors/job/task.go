@@ -61,7 +61,8 @@ type Task struct {
 	// When a lease is lost or the job is stopped, the job cancels g.Context(), stops the child, and
 	// waits for it and its descendants before it releases the locks. A deadlock victim then starts
 	// over, with another call of Actor. Like Func, the child may acquire and release single leases
-	// through g.
+	// through g. Once the child or a descendant has begun to stop, its continuations from
+	// ReenterAfter are skipped.
 	//
 	// A failure of the child counts as a panic of Func, so the child is never restarted under the
 	// same leases. It supervises its own children as usual. A child that stops itself has

@@ -40,6 +40,7 @@ func (t *transport) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Respons
 	sender, _ := t.system.ProcessRegistry.Add(replies, "lkactor-reply-"+rand.Text())
 	defer t.system.ProcessRegistry.Remove(sender)
 
+	// This uses the host's root context, because a remote call may need its headers.
 	t.system.Root.RequestWithCustomSender(t.engine, req, sender)
 	select {
 	case msg := <-replies:

@@ -71,7 +71,9 @@ func (w *worker) stop() {
 	<-w.done
 }
 
-func (w *worker) send(msg any) { w.system.Root.Send(w.job, msg) }
+// send sends an internal message to the job. It avoids system.Root and the job's own context, where
+// the host's middleware could drop or change the message.
+func (w *worker) send(msg any) { actor.NewRootContext(w.system, nil).Send(w.job, msg) }
 
 func isClosed(c <-chan struct{}) bool {
 	select {
@@ -190,7 +192,7 @@ func (w *worker) runChild(ctx context.Context, g *client.Group, stopping <-chan 
 	id := w.job.Id + "/" + childName
 	c := &child{
 		ctx:   ctx,
-		props: onStopping(props, id, markStopping),
+		props: props.Clone(onStopping(id, markStopping), skipLateContinuations),
 		ended: make(chan struct{}),
 	}
 	r := newReaper(w.system, id)

@@ -1,0 +1,219 @@
+package job_test
+
+import (
+	"context"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/asynkron/protoactor-go/actor"
+	"github.com/asynkron/protoactor-go/actor/middleware/propagator"
+	"github.com/asynkron/protoactor-go/ctxext"
+	"github.com/asynkron/protoactor-go/router"
+
+	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/job"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// These tests combine jobs with the features of Proto.Actor that a host program may use.
+
+// reenter schedules fn as a continuation of a future that completes after d.
+func reenter(ctx actor.Context, d time.Duration, fn func()) {
+	ctx.ReenterAfter(actor.NewFuture(ctx.ActorSystem(), d), func(any, error) { fn() })
+}
+
+func TestContinuationIsSkippedOnceItsActorStops(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		var early, late atomic.Int32
+		receive := func(ctx actor.Context) {
+			switch ctx.Message().(type) {
+			case *actor.Started:
+				reenter(ctx, time.Millisecond, func() { early.Add(1) })
+				reenter(ctx, 15*time.Millisecond, func() { late.Add(1) })
+			case *actor.Stopping:
+				time.Sleep(10 * time.Millisecond)
+			}
+		}
+		shared := actor.PropsFromFunc(receive)
+		p := h.newParent()
+		for name, props := range map[string]*actor.Props{
+			"actor":      shared,
+			"grandchild": parentOf(parentOf(shared)),
+			"routee":     router.NewRoundRobinPool(1, actor.WithFunc(receive)),
+		} {
+			pid := p.run(actorTask(props))
+			time.Sleep(10 * time.Millisecond)
+			h.System.Root.Stop(pid)
+			wantError(t, p.result(), context.Canceled)
+			synctest.Wait()
+			wantEqual(t, "early continuations of the "+name, early.Swap(0), 1)
+			wantEqual(t, "late continuations of the "+name, late.Swap(0), 0)
+		}
+
+		// This is the control, and also shows that the jobs have not changed the props.
+		pid := h.System.Root.Spawn(shared)
+		time.Sleep(10 * time.Millisecond)
+		h.System.Root.Stop(pid)
+		time.Sleep(time.Second)
+		wantEqual(t, "late continuations outside a job", late.Load(), 1)
+	})
+}
+
+func TestContinuationDoesNotReachTheNextRun(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		var runs atomic.Int32
+		p := h.newParent()
+		p.run(actorTask(actor.PropsFromFunc(on[*actor.Started](func(ctx actor.Context) {
+			if runs.Add(1) == 1 {
+				reenter(ctx, time.Second, func() { t.Error("the first run continued without its lease") })
+				panic("boom")
+			}
+			reenter(ctx, 2*time.Second, func() { ctx.Stop(ctx.Self()) })
+		}))))
+		check(t, p.result())
+	})
+}
+
+func TestContinuationGetsItsResultWhileOtherActorsStop(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		p.run(actorTask(actor.PropsFromFunc(on[*actor.Started](func(ctx actor.Context) {
+			helper := ctx.Spawn(actor.PropsFromFunc(idle))
+			ctx.ReenterAfter(ctx.StopFuture(helper), func(result any, _ error) {
+				wantEqual(t, "stopped actor", result.(*actor.Terminated).Who.Id, helper.Id)
+			})
+			ctx.ReenterAfter(actor.NewFuture(h.System, time.Second), func(_ any, err error) {
+				wantError(t, err, actor.ErrTimeout)
+				ctx.Stop(ctx.Self())
+			})
+		}))))
+		check(t, p.result())
+	})
+}
+
+func TestActorCanCastItsContextToItsDecorator(t *testing.T) {
+	type myContext struct{ actor.Context }
+	decorator := actor.WithContextDecorator(func(next actor.ContextDecoratorFunc) actor.ContextDecoratorFunc {
+		return func(ctx actor.Context) actor.Context { return myContext{next(ctx)} }
+	})
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		p.run(actorTask(actor.PropsFromFunc(on[*actor.Started](func(ctx actor.Context) {
+			ctx.Stop(ctx.Self())
+			reenter(ctx.(myContext), time.Millisecond, func() { t.Error("a late continuation ran") })
+			time.Sleep(time.Second)
+		}), decorator)))
+		check(t, p.result())
+	})
+}
+
+func TestRootMiddlewareReachesJobsButNotTheEngine(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		var inEngine, started atomic.Int32
+		count := func(next actor.ReceiverFunc) actor.ReceiverFunc {
+			return func(ctx actor.ReceiverContext, envelope *actor.MessageEnvelope) {
+				if strings.HasPrefix(ctx.Self().Id, "engine") {
+					inEngine.Add(1)
+				} else if _, ok := envelope.Message.(*actor.Started); ok {
+					started.Add(1)
+				}
+				next(ctx, envelope)
+			}
+		}
+		h.System.Root.WithSpawnMiddleware(propagator.New().WithItselfForwarded().WithReceiverMiddleware(count).SpawnMiddleware)
+		engine, err := actors.Start(h.System, actors.Config{Name: "engine"})
+		check(t, err)
+		defer engine.Stop(t.Context())
+		c := engine.Client()
+		defer c.Close()
+
+		const jobs = 5
+		task := actorTask(parentOf(actor.PropsFromFunc(on[*actor.Started](func(ctx actor.Context) { ctx.Stop(ctx.Parent()) }))))
+		p := h.newParent()
+		for range jobs {
+			p.send(func(ctx actor.Context) { ctx.Spawn(job.Props(c, task)) })
+			check(t, p.result())
+		}
+		wantEqual(t, "calls in the engine", inEngine.Load(), 0)
+		// Besides the parent, each job has itself, its actor and that actor's child.
+		wantEqual(t, "calls for Started", started.Load(), 1+3*jobs)
+	})
+}
+
+func TestSenderMiddlewareSeesNoInternalMessages(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		inspect := func(next actor.SenderFunc) actor.SenderFunc {
+			return func(ctx actor.SenderContext, to *actor.PID, envelope *actor.MessageEnvelope) {
+				switch envelope.Message.(type) {
+				case func(actor.Context), *job.Done, *actor.Touch, *pb.Request:
+					// The test and the documented protocol send these.
+				default:
+					t.Errorf("the middleware saw a %T", envelope.Message)
+				}
+				next(ctx, to, envelope)
+			}
+		}
+		h.System.Root.WithSenderMiddleware(inspect)
+		engine, err := actors.Start(h.System, actors.Config{})
+		check(t, err)
+		defer engine.Stop(t.Context())
+		c := client.New(job.NewTransport(h.System, engine.PID()))
+		defer c.Close()
+		task := actorTask(actor.PropsFromFunc(on[*actor.Started](func(actor.Context) { panic("boom") })))
+		p := h.newParent(noRestarts)
+		p.send(func(ctx actor.Context) { ctx.Spawn(job.Props(c, task, actor.WithSenderMiddleware(inspect))) })
+		wantEqual(t, "Started", p.done().Started, true)
+	})
+}
+
+// These are allocated after package job has been initialized, as in a host that imports it. All
+// tests therefore run with the job's ID beyond the initial size of a context's table.
+var hostExtensions = []ctxext.ContextExtensionID{ctxext.NextContextExtensionID(), ctxext.NextContextExtensionID()}
+
+func TestHostCanReadItsUnsetContextExtensions(t *testing.T) {
+	for _, id := range hostExtensions {
+		wantEqual(t, "extension", ctxext.NewContextExtensions().Get(id), nil) // panics for a high ID
+	}
+}
+
+func TestJobDoesNotForwardItsReceiveTimeout(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		var timeouts atomic.Int32
+		count := actor.WithReceiverMiddleware(func(next actor.ReceiverFunc) actor.ReceiverFunc {
+			return func(ctx actor.ReceiverContext, envelope *actor.MessageEnvelope) {
+				if _, ok := envelope.Message.(*actor.ReceiveTimeout); ok {
+					timeouts.Add(1)
+				}
+				next(ctx, envelope)
+			}
+		})
+		p := h.newParent(count)
+		pid := p.run(actorTask(actor.PropsFromFunc(idle)))
+		h.System.Root.Send(pid, &actor.ReceiveTimeout{}) // Proto.Actor's own timer has a data race
+		synctest.Wait()
+		h.System.Root.Stop(childOf(pid))
+		check(t, p.result())
+		wantEqual(t, "timeouts of the parent", timeouts.Load(), 0)
+	})
+}
+
+type batch []any
+
+func (b batch) GetMessages() []any { return b }
+
+func TestJobForwardsTheMessagesOfABatchOnce(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		p.run(actorTask(actor.PropsFromFunc(on[*actor.Started](func(ctx actor.Context) {
+			ctx.Send(ctx.Parent(), batch{"a", "b"})
+			ctx.Stop(ctx.Self())
+		}))))
+		wantEqual(t, "first message", expect[string](p), "a")
+		wantEqual(t, "second message", expect[string](p), "b")
+		check(t, p.result())
+	})
+}
