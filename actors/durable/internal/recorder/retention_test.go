@@ -115,9 +115,12 @@ func TestNewestFileIsNeverDeleted(t *testing.T) {
 		record(t, r, 5, 6)
 		synctest.Wait()
 		free.Store(0)
-		record(t, r, 7, 7)
-		synctest.Wait()
-		wantFiles(t, r.dir, "5-6")
+		for command := uint64(7); command <= 9; command++ { // 8 and 9 each try to begin a new file
+			record(t, r, command, command)
+			time.Sleep(2 * retryDelay)
+			wantFiles(t, r.dir, "5-6")
+		}
+		warnings.want(t, "almost full")
 	})
 }
 
@@ -184,7 +187,7 @@ func TestLargeDiskKeepsAFixedReserve(t *testing.T) {
 		return maxReserveBytes + int64(deleted*writtenBytes), 1 << 40
 	}
 	for deleted := range 4 {
-		must(t, r.makeRoom(int64(deleted*writtenBytes), ""))
+		must(t, r.makeRoom(int64(deleted*writtenBytes)))
 		wantNames(t, r.dir, names[deleted:]...)
 	}
 }
