@@ -37,6 +37,9 @@ directory with --data. 'lkactor verify' shows which one is the most up to date.`
 	skip.AddFlag(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
+		case args[0] == "-":
+			return cli.Exitf(cli.ExitUsage,
+				"cannot write a backup to standard output; name a new file, and compress or copy it afterwards")
 		case *dir == "" && skip != nil:
 			return cli.Exitf(cli.ExitUsage, "--skip-entry requires --data")
 		case *dir == "":
