@@ -13,18 +13,19 @@ from ._block import Block, scope
 from ._clock import Waiter, now, run, wait_blocking
 from ._decorator import Decorator, SkippingDecorator, check_not_bare, decorate, lock_for_call
 from ._dispatcher import Call
+from ._expiries import Expiries
 from ._lease import Lease
 from ._lock import Lock, Options, check_seconds, in_name_order
 from ._loop import check_can_call
 from ._native import uwsgi_blocks_threads
-from ._quota import QuotaWait
+from ._quota import Retries
 from ._session import Session, only_lease
 from ._session_state import SessionState
 from ._state import LockState, lock_state
 from ._tasks import NOBODY, Caller, current_caller, enclosing
 from ._transport import Transport
 from ._wire import Message
-from .errors import Error
+from .errors import Error, SessionEndedError
 
 _File = str | os.PathLike[str] | None
 _LockOfCall = str | Lock | Callable[..., str | Lock]
@@ -286,13 +287,18 @@ class Client:
 
     @scope
     async def _hold(self, wait: Waiter, options: Options, name: str = "") -> AsyncIterator[dict[str, Lease]]:
-        """Hold locks in a new session. While a quota is full, pause and open another session."""
+        """Hold locks in a new session.
+
+        If a quota is full, or the session ends before the work has begun, pause and open another session.
+        """
         owner = current_caller(wait) if options.owned else NOBODY
         paused = self._transport.paused_jobs
-        quota = QuotaWait(paused.get(), options.timeout)
+        retries = Retries(paused.get(), options.timeout)
+        expiries = Expiries(self._ttl)
         while True:
+            session = None
             started = False
-            refusal = None
+            failure: Error | None = None
             began = now()
             try:
                 async with self._open(wait, owner, name, options.timeout) as session:
@@ -304,15 +310,23 @@ class Client:
                         paused.get().progress()
                         yield leases
                 return
+            except SessionEndedError as e:
+                if started or session is None or not session._state.has_threads():
+                    raise
+                expiries.count(session._keepalives.record.latency)
+                failure = e
             except Error as e:
                 if started or not e._quota_full:
                     raise
-                refusal = e
+                failure = e
             finally:
-                if refusal is None:
+                if failure is None:
                     paused.get().progress()
-            await quota.after(wait, refusal)
-            options = replace(options, timeout=quota.timeout)
+            if isinstance(failure, SessionEndedError):
+                await retries.after_session_end(wait, failure)
+            else:
+                await retries.after_refusal(wait, failure)
+            options = replace(options, timeout=retries.timeout)
 
     @scope
     async def _open_shared(self, wait: Waiter) -> AsyncIterator[Session]:

@@ -1,7 +1,8 @@
 """Waiting for room in a quota that the user's other jobs fill.
 
 The service has no queue for that. A refused job therefore closes its session, pauses and starts
-over. Jobs are admitted in no particular order.
+over. Jobs are admitted in no particular order. A job whose session ends before its work has begun
+pauses and starts over in the same way.
 
 A job is nested if it runs inside a with block or an "lkactor run" that has a session already.
 """
@@ -26,6 +27,10 @@ MAX_PAUSE = 10.0
 PAUSE_PER_JOB = 0.015
 MAX_NESTED_STALL = 60.0  # how long a nested job waits while no job of its client is granted or ends
 WARN_EVERY = 600.0
+WAITERS_ADVICE = (
+    "before you raise the quota, limit each Python process to about 1,000 waiting jobs, for example with an "
+    "asyncio.Semaphore, or its running jobs can lose their leases"
+)
 
 
 class PausedJobs:
@@ -51,7 +56,7 @@ class PausedJobs:
         current = now()
         if current >= self._warned_at + WARN_EVERY:
             self._warned_at = current
-            log(logging.WARNING, "a quota is full, so jobs wait: %s", refusal)
+            log(logging.WARNING, "a quota is full, so jobs wait: %s; %s", refusal, WAITERS_ADVICE)
 
     async def pause(self, wait: Waiter, backoff: float, deadline: float) -> None:
         """Wait until it is time for another attempt, but not beyond the deadline or a fork."""
@@ -67,7 +72,7 @@ class PausedJobs:
             self._wakeups.pop(wakeup, None)
 
 
-class QuotaWait:
+class Retries:
     """One job's pauses between its attempts. timeout is what is left for the next attempt."""
 
     def __init__(self, jobs: PausedJobs, timeout: float | None) -> None:
@@ -78,7 +83,7 @@ class QuotaWait:
         self._refused_at: float | None = None  # for the first time
         self._backoff = MIN_PAUSE
 
-    async def after(self, wait: Waiter, refusal: errors.Error) -> None:
+    async def after_refusal(self, wait: Waiter, refusal: errors.Error) -> None:
         """Return when the job should try again after a refusal, or raise the error that ends it."""
         if self.timeout == 0:
             raise refusal
@@ -96,12 +101,22 @@ class QuotaWait:
                 f"and those that fill the quota may be waiting for the enclosing job: {refusal}"
             ) from refusal
 
-        await self._jobs.pause(wait, self._backoff, min(self._deadline, stalled_at))
+        if not await self._pause(wait, self._backoff, stalled_at):
+            # This is no LockedError, which callers take to mean that another job does the work.
+            raise errors.UnavailableError(f"timed out waiting for room in a quota: {refusal}") from refusal
         self._backoff = min(2 * self._backoff, MAX_PAUSE)
+
+    async def after_session_end(self, wait: Waiter, error: errors.SessionEndedError) -> None:
+        """Return when the job should open another session, or raise the error that ends it."""
+        if not await self._pause(wait, MIN_PAUSE):
+            raise errors.UnavailableError(f"timed out before the work could start: {error}") from error
+
+    async def _pause(self, wait: Waiter, backoff: float, until: float = math.inf) -> bool:
+        """Pause, and report whether any time remains for another attempt."""
+        await self._jobs.pause(wait, backoff, min(self._deadline, until))
         if self._pid != os.getpid():  # otherwise both processes would do the work
             raise errors.SessionEndedError("the waiting job belongs to the parent process; start a new one")
-        if self.timeout is not None:
-            self.timeout = self._deadline - now()
-            if self.timeout <= 0:
-                # This is no LockedError, which callers take to mean that another job does the work.
-                raise errors.UnavailableError(f"timed out waiting for room in a quota: {refusal}") from refusal
+        if self.timeout is None:
+            return True
+        self.timeout = self._deadline - now()
+        return self.timeout > 0

@@ -119,7 +119,9 @@ def test_one_warning_per_job_and_ten_minutes(sim, client, caplog):
     sim.always["OpenSession"] = FULL
     for timeout, warnings in (590, 1), (20, 1), (700, 2), (1, 3):
         pytest.raises(lkactor.UnavailableError, enter, client.lock("a", timeout=timeout))
-        assert caplog.messages == [WARNING + "OpenSession at localhost:97: LIMIT_EXCEEDED"] * warnings
+        assert len(caplog.messages) == warnings
+    assert caplog.messages[0].startswith(WARNING + "OpenSession at localhost:97: LIMIT_EXCEEDED; ")
+    assert "about 1,000 waiting jobs" in caplog.messages[0]
 
 
 @pytest.mark.parametrize("parent", ["block", "session", "process"])
