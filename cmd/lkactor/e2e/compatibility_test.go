@@ -92,6 +92,13 @@ $`)
 	sh.run("lkactor run --lock exports -- printenv LKACTOR_TOKEN", 0, "^1001\n")
 }
 
+func TestV01BackupWithAResizedPool(t *testing.T) {
+	sh := newShellWithFiles(t)
+	sh.run("lkactor restore pool.backup --data restored --token-floor 1000", 0, "")
+	sh.serve("--data restored")
+	sh.run("lkactor pool list", 0, `\ndb/pool +3 `)
+}
+
 func TestV01History(t *testing.T) {
 	sh := newShellWithFiles(t)
 	sh.run("tar -xzf data.tar.gz --no-same-owner", 0, "")
