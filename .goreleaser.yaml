@@ -3,6 +3,9 @@ version: 2
 project_name: lkactor
 dist: .dist
 
+before:
+  hooks: [.ci/licenses]
+
 builds:
   - main: ./cmd/lkactor
     env: [CGO_ENABLED=0]
@@ -17,7 +20,13 @@ archives:
     format_overrides:
       - goos: windows
         formats: [zip]
-    files: [README.md, docs/CHANGELOG.md]
+    files:
+      - README.md
+      - LICENSE* # a pattern, so that the file need not exist
+      - docs/CHANGELOG.md
+      - docs/deploy/fence.sql
+      - src: .licenses
+        dst: licenses
 
 changelog:
   disable: true # docs/CHANGELOG.md is written by hand

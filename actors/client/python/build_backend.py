@@ -19,6 +19,9 @@ Requires-Python: >=3.10
 WHEEL = b"Wheel-Version: 1.0\nGenerator: lkactor\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
 MODULES = sorted(path.as_posix() for path in Path("lkactor").glob("*.py"))
 SOURCES = [*MODULES, "lkactor/py.typed"]
+# The license is at the top of the repository, or of an unpacked sdist.
+TOP = Path("../../..") if Path.cwd().match("actors/client/python") else Path()
+LICENSES = sorted(TOP.glob("LICENSE*"))
 
 
 def build_wheel(wheel_directory: str, config_settings: object = None, metadata_directory: object = None) -> str:
@@ -26,6 +29,7 @@ def build_wheel(wheel_directory: str, config_settings: object = None, metadata_d
     info = f"{STEM}.dist-info"
     files = {path: Path(path).read_bytes() for path in SOURCES}
     files |= {f"{info}/METADATA": METADATA, f"{info}/WHEEL": WHEEL}
+    files |= {f"{info}/licenses/{file.name}": file.read_bytes() for file in LICENSES}
     record = f"{info}/RECORD,,\n"
     with zipfile.ZipFile(Path(wheel_directory, name), "w") as wheel:
         for path, data in files.items():
@@ -42,6 +46,8 @@ def build_sdist(sdist_directory: str, config_settings: object = None) -> str:
     with tarfile.open(Path(sdist_directory, name), "w:gz") as sdist:
         for path in [*SOURCES, "README.md", "pyproject.toml", "build_backend.py"]:
             sdist.add(path, f"{STEM}/{path}")
+        for file in LICENSES:
+            sdist.add(file, f"{STEM}/{file.name}")
         info = tarfile.TarInfo(f"{STEM}/PKG-INFO")
         info.size = len(METADATA)
         sdist.addfile(info, io.BytesIO(METADATA))

@@ -65,7 +65,8 @@ func TestPackageInitIsCheap(t *testing.T) {
 	// collector's workers, which depends on the number of cores.
 	cmd.Env = append(os.Environ(), "GODEBUG=inittrace=1", "GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=off")
 	trace, err := cmd.CombinedOutput()
-	line := regexp.MustCompile(`(?m)^init github\.com/leasekeeper/lkactor/(\S+) .* (\d+) bytes`)
+	module := regexp.QuoteMeta("github.com/leasekeeper/lkactor")
+	line := regexp.MustCompile(`(?m)^init ` + module + `/(\S+) .* (\d+) bytes`)
 	packages := line.FindAllStringSubmatch(string(trace), -1)
 	if err != nil || len(packages) == 0 {
 		t.Fatalf("got error %v, and no package of this module in the trace:\n%s", err, trace)

@@ -2,6 +2,7 @@ import logging
 import os
 import pickle
 import re
+import shutil
 import subprocess
 import sys
 import threading
@@ -21,15 +22,19 @@ def test_readme_examples(client):
 
 
 @pytest.mark.parametrize("sdist", [False, True])
-def test_pip_installs_offline(tmp_path, sdist):
-    source = ROOT
+@pytest.mark.parametrize("licenses", [[], ["LICENSE"]])
+def test_pip_installs_offline(tmp_path, sdist, licenses):
+    source = shutil.copytree(ROOT, tmp_path / "clone/actors/client/python", ignore=shutil.ignore_patterns(".*", "tests"))
+    for name in licenses:
+        (tmp_path / "clone" / name).write_text("terms")
     if sdist:
         build = f"import build_backend; build_backend.build_sdist({str(tmp_path)!r})"
-        subprocess.run([sys.executable, "-c", build], cwd=ROOT, check=True)
+        subprocess.run([sys.executable, "-c", build], cwd=source, check=True)
         (source,) = tmp_path.glob("*.tar.gz")
     subprocess.run([sys.executable, "-m", "pip", "install", "--no-index", "--target", tmp_path, source], check=True)
     subprocess.run([sys.executable, "-ESc", "import lkactor; lkactor.Client()"], cwd=tmp_path, check=True)
     assert (tmp_path / "lkactor/py.typed").exists()
+    assert [file.name for file in tmp_path.glob("*.dist-info/licenses/*")] == licenses
 
 
 @pytest.mark.parametrize("timeout", [0, 0.001, 0.2])
