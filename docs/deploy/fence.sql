@@ -24,9 +24,10 @@
 -- LIMITS
 --
 -- * The trigger stops mistakes, not attackers, who can forge the setting lkactor.scopes.
---   With session_replication_role = replica, PostgreSQL skips it.
+--   With session_replication_role = replica, PostgreSQL skips the trigger.
 -- * A statement fires only the trigger of the table that it names. Attach the trigger to a
---   partitioned table and to each of its partitions.
+--   partitioned table and to each of its partitions. Only a trigger FOR EACH ROW is inherited by
+--   new partitions.
 -- * A cascade from another table counts as a write, even if it changes no row. To check only real
 --   changes, attach the trigger FOR EACH ROW, and add a second trigger for TRUNCATE.
 -- * If other programs write to the table too, add WHEN (session_user = 'job') before EXECUTE, with
@@ -36,7 +37,8 @@
 --   exclusive lock or a semaphore.
 -- * A job with several scopes must fence them in sorted order, or jobs can deadlock. The cost
 --   grows with the square of their number, so keep to about 1,000 in one transaction.
--- * pg_restore --data-only needs --disable-triggers.
+--   For the same reason, disable the trigger lkactor_note_scope while you load tokens in bulk.
+-- * Run pg_restore --data-only with --disable-triggers, as a superuser.
 --
 -- The file is one statement without placeholder characters, so that any driver can send it.
 DO $install$
@@ -140,7 +142,7 @@ BEGIN
       RAISE SQLSTATE 'LK002' USING
         MESSAGE = concat(TG_OP, ' on ', TG_TABLE_NAME, ' in a transaction that is not fenced for ',
                          quote_literal(pattern)),
-        HINT = 'Run SELECT lkactor_fence(scope, token) first, in the same transaction. '
+        HINT = 'Run SELECT lkactor_fence(scope, token) with that scope first, in this transaction. '
                'Run it again after each commit or rollback.';
     END IF;
 

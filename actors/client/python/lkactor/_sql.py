@@ -119,7 +119,7 @@ def _transaction(connection: Any) -> Iterator[Any]:
         busy = not connection.closed and connection.info.transaction_status != 0
     else:
         raise TypeError(
-            f"expected a synchronous psycopg, psycopg2 or sqlite3 connection, got {type(connection).__name__}; "
+            f"expected a synchronous psycopg, psycopg2 or sqlite3 connection, got {type(connection)}; "
             "with an ORM or another PostgreSQL driver, install fence.sql and begin each of your transactions with "
             "SELECT lkactor_fence(scope, token); see docs/guides/fencing.md"
         )

@@ -140,6 +140,7 @@ def test_fence_lasts_as_long_as_the_row_is_locked(job, before, want):
         ("'ab'", ["a", "b", "abc", "cab", "ab#0", "*", "<6162>"], False),
         ("'é#*'", ["é#3"], True),
         ("'é#*'", ["é", "é/1", "xé#3"], False),
+        (r"'a\b'", [r"a\b"], True),
         ("'a*b'", ["axb", "a*c"], False),
         ("'*'", ["a"], True),
         ("'*'", [], False),
@@ -236,11 +237,9 @@ def test_concurrent_installations_take_turns(postgres, owner):
 
 
 def test_migration_of_the_guide(owner):
-    owner.execute(f"{FENCE}; UPDATE export SET total = NULL")
-    owner.execute("ALTER TABLE export ADD FOREIGN KEY (total) REFERENCES export INITIALLY DEFERRED")  # as in Django
-    owner.execute(example("DISABLE TRIGGER"))
-    assert totals(owner) == [0]
-    assert failures(owner, WRITE) == ["LK002"]
+    migration = ["BEGIN", example("INSERT INTO lkactor_fence"), WRITE, "COMMIT"]
+    assert failures(owner, *migration, STALE, FENCE) == []  # before any job has run
+    assert failures(owner, *migration, WRITE, STALE, FENCE) == ["LK002", "LK001"]
 
 
 @pytest.mark.parametrize("driver", [psycopg, psycopg2])
