@@ -95,18 +95,59 @@ func TestContinuationGetsItsResultWhileOtherActorsStop(t *testing.T) {
 	})
 }
 
-func TestActorCanCastItsContextToItsDecorator(t *testing.T) {
-	type myContext struct{ actor.Context }
-	decorator := actor.WithContextDecorator(func(next actor.ContextDecoratorFunc) actor.ContextDecoratorFunc {
-		return func(ctx actor.Context) actor.Context { return myContext{next(ctx)} }
-	})
+func TestContinuationIsSkippedWhileTheActorWaitsForItsChildren(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()
 		p.run(actorTask(actor.PropsFromFunc(on[*actor.Started](func(ctx actor.Context) {
+			ctx.Spawn(actor.PropsFromFunc(on[*actor.Stopping](func(actor.Context) { time.Sleep(10 * time.Millisecond) })))
+			reenter(ctx, time.Millisecond, func() { t.Error("a late continuation ran") })
+			ctx.Stop(ctx.Self())
+		}))))
+		check(t, p.result())
+	})
+}
+
+func TestDescendantCanForwardEverythingToItsParent(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		starts := 0
+		p := h.newParent()
+		p.run(actorTask(actor.PropsFromFunc(func(ctx actor.Context) {
+			switch ctx.Message().(type) {
+			case *actor.Started:
+				starts++
+				if starts > 1 {
+					return
+				}
+				proxy := ctx.Spawn(actor.PropsFromFunc(func(ctx actor.Context) { ctx.Forward(ctx.Parent()) }))
+				ctx.Send(proxy, "report")
+				ctx.Poison(proxy)
+			case string:
+				reenter(ctx, time.Second, func() { ctx.Stop(ctx.Self()) })
+			}
+		})))
+		check(t, p.result())
+		wantEqual(t, "starts", starts, 1)
+	})
+}
+
+func TestActorGetsTheContextOfItsDecorator(t *testing.T) {
+	type myContext struct{ actor.Context }
+	decorator := func(next actor.ContextDecoratorFunc) actor.ContextDecoratorFunc {
+		return func(ctx actor.Context) actor.Context { return myContext{next(ctx)} }
+	}
+	inBubble(t, func(t *testing.T, h *harness) {
+		receive := on[*actor.Started](func(ctx actor.Context) {
 			ctx.Stop(ctx.Self())
 			reenter(ctx.(myContext), time.Millisecond, func() { t.Error("a late continuation ran") })
 			time.Sleep(time.Second)
-		}), decorator)))
+		})
+		p := h.newParent()
+		p.run(actorTask(actor.PropsFromFunc(receive, actor.WithContextDecorator(decorator))))
+		check(t, p.result())
+
+		inherited := propagator.New().WithItselfForwarded().WithContextDecorator(decorator)
+		p = h.newParent(actor.WithSpawnMiddleware(inherited.SpawnMiddleware))
+		p.run(actorTask(actor.PropsFromFunc(receive)))
 		check(t, p.result())
 	})
 }

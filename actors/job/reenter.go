@@ -58,3 +58,14 @@ func (c *skippingContext[Future]) ReenterAfter(future Future, continuation func(
 		}
 	})
 }
+
+// Forward ignores the messages that concern only this actor. Proto.Actor refuses to forward a system
+// message, but fails to recognize one in a decorated context. A forwarded Stopping would make an
+// actor that is still running skip its continuations.
+func (c *skippingContext[Future]) Forward(to *actor.PID) {
+	switch c.Message().(type) {
+	case actor.SystemMessage, *actor.Stopping:
+		return
+	}
+	c.Context.Forward(to)
+}

@@ -31,8 +31,8 @@ func (s *restartState) add(r client.Result) {
 	s.result = r
 }
 
-// restartStateID allocates its ID when the first job starts, so that the host's packages get the
-// lowest IDs. Only the first two can be read while they are unset; Context.Get panics for others.
+// restartStateID allocates its ID when the first job is spawned, so that the host's packages get
+// the first two IDs. Context.Get panics for any other ID that has not been set.
 var restartStateID = sync.OnceValue(ctxext.NextContextExtensionID)
 
 func (*restartState) ExtensionID() ctxext.ContextExtensionID { return restartStateID() }

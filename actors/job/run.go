@@ -114,7 +114,7 @@ func (a *jobActor) Receive(ctx actor.Context) {
 	case *actor.Stopped, *actor.ReceiveTimeout, actor.AutoRespond:
 		// These are meant for the job itself.
 	case actor.MessageBatch:
-		// The mailbox has already delivered each of its messages, and the parent's would do so again.
+		// The mailbox has already delivered the batch's messages, so forwarding it would repeat them.
 	default:
 		if a.task.Actor != nil && hasParent(ctx) && !restartStateOf(ctx).reported {
 			ctx.Forward(ctx.Parent())
