@@ -124,6 +124,39 @@ func TestNewestFileIsNeverDeleted(t *testing.T) {
 	})
 }
 
+func TestBriefRecoveriesOfAFullDiskEraseNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var free atomic.Int64
+		r := Open(tempDir(t), Config{
+			FileBytes:  1 << 20,
+			TotalBytes: 1 << 30,
+			Warn:       new(warnings).add,
+			diskSpace:  func(string) (int64, int64) { return free.Load(), 1 << 20 },
+		})
+		defer r.Close()
+		for i, space := range []int64{1 << 20, 0, 1 << 20, 0, 1 << 20, 0} {
+			free.Store(space)
+			first := uint64(10*i + 1)
+			record(t, r, first, first+9)
+			time.Sleep(2 * retryDelay)
+		}
+		wantFiles(t, r.dir, "1-10", "21-30", "41-50")
+	})
+}
+
+func TestFullDiskKeepsTheSizeOfOneFile(t *testing.T) {
+	names := []string{fileName(1), fileName(2) + ".zst", fileName(3)}
+	for fileBytes, kept := range map[int64]int{1: 1, 2*writtenBytes - 1: 1, 2 * writtenBytes: 2} {
+		r := &Recorder{dir: tempDir(t), config: Config{FileBytes: fileBytes, Warn: new(warnings).add}}
+		r.config.diskSpace = func(string) (free, total int64) { return 0, 1 << 40 }
+		writeFiles(t, r.dir, names...)
+		if r.makeRoom(0) == nil {
+			t.Error("makeRoom succeeded on a full disk")
+		}
+		wantNames(t, r.dir, names[len(names)-kept:]...)
+	}
+}
+
 func TestAgeAndKeepAlivesBeginNoFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := Open(tempDir(t), Config{Cluster: "test", FileBytes: 4 << 20, TotalBytes: 1 << 30})
