@@ -165,7 +165,8 @@ func TestRootMiddlewareReachesJobsButNotTheEngine(t *testing.T) {
 				next(ctx, envelope)
 			}
 		}
-		h.System.Root.WithSpawnMiddleware(propagator.New().WithItselfForwarded().WithReceiverMiddleware(count).SpawnMiddleware)
+		tracing := propagator.New().WithItselfForwarded().WithReceiverMiddleware(count)
+		h.System.Root.WithSpawnMiddleware(tracing.SpawnMiddleware)
 		engine, err := actors.Start(h.System, actors.Config{Name: "engine"})
 		check(t, err)
 		defer engine.Stop(t.Context())
@@ -173,7 +174,8 @@ func TestRootMiddlewareReachesJobsButNotTheEngine(t *testing.T) {
 		defer c.Close()
 
 		const jobs = 5
-		task := actorTask(parentOf(actor.PropsFromFunc(on[*actor.Started](func(ctx actor.Context) { ctx.Stop(ctx.Parent()) }))))
+		stopParent := on[*actor.Started](func(ctx actor.Context) { ctx.Stop(ctx.Parent()) })
+		task := actorTask(parentOf(actor.PropsFromFunc(stopParent)))
 		p := h.newParent()
 		for range jobs {
 			p.send(func(ctx actor.Context) { ctx.Spawn(job.Props(c, task)) })

@@ -23,9 +23,9 @@ func skipLateContinuations(props *actor.Props) {
 		}
 	}
 	inherit := func(next actor.SpawnFunc) actor.SpawnFunc {
-		return func(system *actor.ActorSystem, id string, child *actor.Props, parent actor.SpawnerContext) (*actor.PID, error) {
+		return func(s *actor.ActorSystem, id string, child *actor.Props, parent actor.SpawnerContext) (*actor.PID, error) {
 			// The child's props may be shared with other actors, so they must not change.
-			return next(system, id, child.Clone(skipLateContinuations), parent)
+			return next(s, id, child.Clone(skipLateContinuations), parent)
 		}
 	}
 	props.Configure(actor.WithContextDecorator(decorate), actor.WithSpawnMiddleware(inherit))
