@@ -311,6 +311,7 @@ class Client:
                         yield leases
                 return
             except SessionEndedError as e:
+                # After a fork, or while the interpreter shuts down, the job must not go on.
                 if started or session is None or not session._state.has_threads():
                     raise
                 expiries.count(session._keepalives.record.latency)

@@ -29,7 +29,7 @@ MAX_NESTED_STALL = 60.0  # how long a nested job waits while no job of its clien
 WARN_EVERY = 600.0
 WAITERS_ADVICE = (
     "before you raise the quota, limit each Python process to about 1,000 waiting jobs, for example with an "
-    "asyncio.Semaphore, or its running jobs can lose their leases"
+    "asyncio.Semaphore, because more can make its running jobs lose their leases"
 )
 
 

@@ -133,7 +133,7 @@ class PermissionDeniedError(Error):
 
 
 class UnavailableError(Error):
-    """The service could not be reached in time, or a quota stayed full. It is safe to retry."""
+    """Time ran out because of an unreachable service, a full quota or an expired session. It is safe to retry."""
 
 
 class OutcomeUnknownError(Error):

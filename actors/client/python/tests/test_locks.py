@@ -24,7 +24,8 @@ def test_readme_examples(client):
 @pytest.mark.parametrize("sdist", [False, True])
 @pytest.mark.parametrize("licenses", [[], ["LICENSE"]])
 def test_pip_installs_offline(tmp_path, sdist, licenses):
-    source = shutil.copytree(ROOT, tmp_path / "clone/actors/client/python", ignore=shutil.ignore_patterns(".*", "tests"))
+    source = tmp_path / "clone/actors/client/python"
+    shutil.copytree(ROOT, source, ignore=shutil.ignore_patterns(".*", "tests"))
     for name in licenses:
         (tmp_path / "clone" / name).write_text("terms")
     if sdist:

@@ -4,7 +4,7 @@ import signal
 
 import pytest
 from harness import TIMEOUT, Job, background, token
-from simulation import Late, Reject, about
+from simulation import Late, Reject, about, simulated
 
 import lkactor
 
@@ -58,6 +58,12 @@ def test_job_without_a_session_times_out_as_unavailable(sim, timeout):
 def test_job_gives_up_if_the_service_is_too_slow_for_its_ttl(sim):
     sim.always = {"OpenSession": Late(0.6), "Acquire": GONE, "KeepAlive": GONE}
     pytest.raises(lkactor.UnavailableError, token, sim.client(ttl=1), "a", timeout=None).match("raise ttl")
+
+
+def test_job_does_not_start_over_during_shutdown(sim, monkeypatch):
+    sim.script["Acquire"] = [GONE]
+    monkeypatch.setattr(simulated._session_state.SessionState, "has_threads", lambda state: False)
+    pytest.raises(lkactor.SessionEndedError, token, sim.client(), "a")
 
 
 def test_work_is_never_repeated(sim):
