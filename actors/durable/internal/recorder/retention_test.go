@@ -144,9 +144,9 @@ func TestBriefRecoveriesOfAFullDiskEraseNothing(t *testing.T) {
 	})
 }
 
-func TestFullDiskKeepsTheSizeOfOneFile(t *testing.T) {
+func TestFullDiskKeepsTheSizeOfTwoFiles(t *testing.T) {
 	names := []string{fileName(1), fileName(2) + ".zst", fileName(3)}
-	for fileBytes, kept := range map[int64]int{1: 1, 2*writtenBytes - 1: 1, 2 * writtenBytes: 2} {
+	for fileBytes, kept := range map[int64]int{1: 1, writtenBytes - 1: 1, writtenBytes: 2} {
 		r := &Recorder{dir: tempDir(t), config: Config{FileBytes: fileBytes, Warn: new(warnings).add}}
 		r.config.diskSpace = func(string) (free, total int64) { return 0, 1 << 40 }
 		writeFiles(t, r.dir, names...)
