@@ -136,7 +136,8 @@ func newHarness(t *testing.T, withEtcd bool) *harness {
 	cmd := exec.Command("go", "run", "-C", "../../..", "./cmd/lkactor",
 		"cluster", "init", filepath.Join(h.dir, "certs"), "--members", h.list)
 	cmd.Env = envtest.WithProxy()
-	if out, err := cmd.CombinedOutput(); err != nil {
+	out, err := cmd.CombinedOutput()
+	if err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 
