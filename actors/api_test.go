@@ -126,8 +126,10 @@ func TestExamplesAndGuidesImportOnlyActors(t *testing.T) {
 	for _, name := range names {
 		for _, match := range ownImport.FindAllStringSubmatch(read(t, name), -1) {
 			imported := strings.TrimPrefix(match[1], "/")
-			supportsTests := slices.Contains([]string{"envtest", "miniotest", "sqltest"}, path.Base(imported))
-			if !slices.Contains(publicPackages, imported) && !supportsTests {
+			startsTestServers := strings.HasSuffix(imported, "/sqltest") || strings.HasSuffix(imported, "/miniotest")
+			testsAProgram := strings.HasPrefix(name, "docs/") && strings.HasSuffix(name, "_test.go")
+			isolatesTests := testsAProgram && strings.HasSuffix(imported, "/envtest")
+			if !slices.Contains(publicPackages, imported) && !startsTestServers && !isolatesTests {
 				t.Errorf("%s imports %s, which is not part of the API", name, imported)
 			}
 		}

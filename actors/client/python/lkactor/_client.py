@@ -73,7 +73,7 @@ class Client:
         check_seconds("ttl", ttl, 0.1, 86400)
         check_seconds("connect_timeout", connect_timeout)
         if uwsgi_blocks_threads():
-            # This is no error, because locks within a request work. Unlike the logger, a warning
+            # This is not an error, because locks within a request work. Unlike the logger, a warning
             # is visible without any configuration.
             text = (
                 "lkactor cannot send keepalives between requests, so a lock that is held outside a request "

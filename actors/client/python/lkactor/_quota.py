@@ -102,7 +102,7 @@ class Retries:
             ) from refusal
 
         if not await self._pause(wait, self._backoff, stalled_at):
-            # This is no LockedError, which callers take to mean that another job does the work.
+            # This is not a LockedError, which callers take to mean that another job does the work.
             raise errors.UnavailableError(f"timed out waiting for room in a quota: {refusal}") from refusal
         self._backoff = min(2 * self._backoff, MAX_PAUSE)
 

@@ -113,12 +113,12 @@ class Job(Process):
     @classmethod
     def holding(cls, code):
         """Start a job with a short TTL and wait until it prints "holding"."""
-        while True:
-            job = cls(code)
-            if job.line().startswith("holding"):
-                return job
-            with job:  # on a busy machine, the session can expire first
-                assert "SessionEndedError" in job.finish()
+        job = cls(code)
+        line = job.line()
+        if not line.startswith("holding"):
+            with job:
+                raise AssertionError(f"{line}\n{job.finish()}")
+        return job
 
     def line(self):
         return background(self.stdout.readline).result(TIMEOUT).strip()

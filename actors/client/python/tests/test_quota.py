@@ -117,10 +117,10 @@ def test_refusal_inside_the_work_does_not_repeat_it(sim, client):
 
 def test_one_warning_per_job_and_ten_minutes(sim, client, caplog):
     sim.always["OpenSession"] = FULL
+    message = f"{WARNING}OpenSession at localhost:97: LIMIT_EXCEEDED; {simulated._quota.WAITERS_ADVICE}"
     for timeout, warnings in (590, 1), (20, 1), (700, 2), (1, 3):
         pytest.raises(lkactor.UnavailableError, enter, client.lock("a", timeout=timeout))
-        assert len(caplog.messages) == warnings
-    assert caplog.messages[0].startswith(WARNING + "OpenSession at localhost:97: LIMIT_EXCEEDED; ")
+        assert caplog.messages == [message] * warnings
     assert "about 1,000 waiting jobs" in caplog.messages[0]
 
 

@@ -14,12 +14,12 @@ import (
 // unsyncedDir is the name of a directory in which syncs are skipped.
 const unsyncedDir = "lkactor-unsynced"
 
-// memoryDir is where Linux has a file system in memory. This package's tests replace it.
-var memoryDir = "/dev/shm"
+// memoryDir is where Linux has a file system in memory.
+const memoryDir = "/dev/shm"
 
 // minFreeBytes is the free space that memoryDir needs, so that all tests can run concurrently.
-// Docker's default is only 64 MB.
-const minFreeBytes = 2 << 30
+// Docker's default is only 64 MB. This package's test raises the limit.
+var minFreeBytes uint64 = 2 << 30
 
 // TempDir is like t.TempDir, but syncs cost nothing in the directory. The tests make tens of
 // thousands, which would take minutes on a laptop's disk. If the directory cannot be in memory,

@@ -2,8 +2,8 @@ package filetest
 
 import "testing"
 
-func TestOnlyTempDirSkipsSyncsOnADisk(t *testing.T) {
-	memoryDir = "missing"
+func TestOnlyTempDirSkipsSyncsIfMemoryIsTooSmall(t *testing.T) {
+	minFreeBytes = 1 << 62
 	if dir := TempDir(t); !SkipsSyncs(dir) {
 		t.Errorf("TempDir returned %s, where syncs are not skipped", dir)
 	}
