@@ -2,6 +2,7 @@ package job_test
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -107,6 +108,45 @@ func TestContinuationIsSkippedWhileTheActorWaitsForItsChildren(t *testing.T) {
 	})
 }
 
+// The descendant panics, and is stopped before its supervisor's Restart arrives.
+func TestStoppedDescendantIsNotRevived(t *testing.T) {
+	for name, supervisor := range map[string]actor.SupervisorStrategy{
+		"default": actor.DefaultSupervisorStrategy(),
+		"backoff": actor.NewExponentialBackoffStrategy(time.Minute, 10*time.Second),
+	} {
+		inBubble(t, func(t *testing.T, h *harness) {
+			var received atomic.Value // the types of the messages, separated by spaces
+			received.Store("")
+			task := actorTask(nil)
+			task.Actor = func(g *client.Group) *actor.Props {
+				descendant := actor.PropsFromFunc(func(ctx actor.Context) {
+					received.Store(fmt.Sprintf("%s %T", received.Load(), ctx.Message()))
+					if ctx.Message() == "query" && g.Context().Err() == nil {
+						<-g.Context().Done()
+						time.Sleep(time.Millisecond) // until Stop is in the mailbox
+						ctx.Stash()
+						panic(g.Context().Err())
+					}
+					time.Sleep(time.Millisecond) // in Stopping, until Restart is in the mailbox
+				})
+				return actor.PropsFromFunc(on[*actor.Started](func(ctx actor.Context) {
+					pid := ctx.Spawn(descendant)
+					ctx.Send(pid, "query")
+					ctx.Send(pid, "queued")
+				}), actor.WithSupervisor(supervisor))
+			}
+			p := h.newParent()
+			pid := p.run(task)
+			time.Sleep(time.Second)
+			h.System.Root.Stop(pid)
+			wantError(t, p.result(), context.Canceled)
+			time.Sleep(time.Minute)
+			const want = " *actor.Started string *actor.Stopping *actor.Stopped"
+			wantEqual(t, "messages under the "+name+" supervisor", received.Load(), want)
+		})
+	}
+}
+
 func TestDescendantCanForwardEverythingToItsParent(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		starts := 0
@@ -121,8 +161,12 @@ func TestDescendantCanForwardEverythingToItsParent(t *testing.T) {
 				proxy := ctx.Spawn(actor.PropsFromFunc(func(ctx actor.Context) { ctx.Forward(ctx.Parent()) }))
 				ctx.Send(proxy, "report")
 				ctx.Poison(proxy)
+			case *actor.Terminated:
+				ctx.Send(ctx.Self(), "the proxy has stopped") // this follows all that it has forwarded
 			case string:
-				reenter(ctx, time.Second, func() { ctx.Stop(ctx.Self()) })
+				if ctx.Message() == "the proxy has stopped" {
+					reenter(ctx, time.Second, func() { ctx.Stop(ctx.Self()) })
+				}
 			}
 		})))
 		check(t, p.result())

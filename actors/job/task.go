@@ -62,7 +62,7 @@ type Task struct {
 	// waits for it and its descendants before it releases the locks. A deadlock victim then starts
 	// over, with another call of Actor. Like Func, the child may acquire and release single leases
 	// through g. Once the child or a descendant has begun to stop, its continuations from
-	// ReenterAfter are skipped.
+	// ReenterAfter are skipped. Once it has stopped, it receives nothing more.
 	//
 	// A failure of the child counts as a panic of Func, so the child is never restarted under the
 	// same leases. It supervises its own children as usual. A child that stops itself has

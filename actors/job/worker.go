@@ -192,7 +192,7 @@ func (w *worker) runChild(ctx context.Context, g *client.Group, stopping <-chan 
 	id := w.job.Id + "/" + childName
 	c := &child{
 		ctx:   ctx,
-		props: props.Clone(onStopping(id, markStopping), skipLateContinuations),
+		props: props.Clone(onStopping(id, markStopping), silenceOnceStopped),
 		ended: make(chan struct{}),
 	}
 	r := newReaper(w.system, id)

@@ -1,0 +1,82 @@
+package job
+
+import (
+	"sync/atomic"
+
+	"github.com/asynkron/protoactor-go/actor"
+)
+
+// Once an actor of a task has stopped, it receives nothing more, because another job may hold the
+// locks by then. Proto.Actor does not guarantee that. The mailbox of a stopped actor still runs
+// system messages, and two of them reach the actor's code:
+//
+//   - A continuation of ReenterAfter. It is addressed by ID, so it can even run in the actor of the
+//     job's next run.
+//   - A supervisor's Restart that arrives after Stop, as when an actor panics because its context
+//     is canceled. The actor then receives Restarting, Started, its stash and its queued messages.
+//
+// Waiting for the mailbox to become idle would miss the futures that complete later and the
+// restarts after a backoff, and would deadlock with a synchronized dispatcher.
+
+// silenceOnceStopped is an actor.PropsOption. It makes an actor, and each of its descendants, skip
+// its continuations once it has received Stopping, and all messages once it has received Stopped.
+func silenceOnceStopped(props *actor.Props) {
+	decorate := func(next actor.ContextDecoratorFunc) actor.ContextDecoratorFunc {
+		return func(ctx actor.Context) actor.Context {
+			return next(newSilencingContext(ctx, ctx.ReenterAfter))
+		}
+	}
+	inherit := func(next actor.SpawnFunc) actor.SpawnFunc {
+		return func(s *actor.ActorSystem, id string, child *actor.Props, parent actor.SpawnerContext) (*actor.PID, error) {
+			// The child's props may be shared with other actors, so they must not change.
+			return next(s, id, child.Clone(silenceOnceStopped), parent)
+		}
+	}
+	props.Configure(actor.WithContextDecorator(decorate), actor.WithSpawnMiddleware(inherit))
+}
+
+// A silencingContext is the context of one actor of a task. Future is a type parameter because it is
+// a pointer in some supported versions of Proto.Actor, and an interface in others.
+type silencingContext[Future any] struct {
+	actor.Context
+	reenterAfter func(Future, func(any, error)) // the method of Context
+	stopping     atomic.Bool                    // the next actor with the same ID may read it
+	stopped      bool
+}
+
+func newSilencingContext[Future any](ctx actor.Context, reenterAfter func(Future, func(any, error))) actor.Context {
+	// The type implements actor.Context only for the inferred Future, which the compiler cannot see.
+	return any(&silencingContext[Future]{Context: ctx, reenterAfter: reenterAfter}).(actor.Context)
+}
+
+func (c *silencingContext[Future]) Receive(envelope *actor.MessageEnvelope) {
+	if c.stopped {
+		return
+	}
+	switch envelope.Message.(type) {
+	case *actor.Stopping:
+		c.stopping.Store(true)
+	case *actor.Stopped:
+		c.stopped = true
+	}
+	c.Context.Receive(envelope)
+}
+
+func (c *silencingContext[Future]) ReenterAfter(future Future, continuation func(any, error)) {
+	c.reenterAfter(future, func(result any, err error) {
+		if !c.stopping.Load() {
+			continuation(result, err)
+		}
+	})
+}
+
+// Forward ignores the messages that concern only this actor. Proto.Actor refuses to forward a system
+// message, but fails to recognize one in a decorated context. A forwarded Stopping or Stopped would
+// silence an actor that is still running.
+func (c *silencingContext[Future]) Forward(to *actor.PID) {
+	switch c.Message().(type) {
+	case actor.SystemMessage, *actor.Stopping, *actor.Stopped:
+		return
+	}
+	c.Context.Forward(to)
+}
