@@ -21,7 +21,7 @@ import (
 // TestMain puts the test binary on the PATH under the name lkactor, so that no test has to build
 // the program.
 func TestMain(m *testing.M) {
-	if len(os.Args) > 1 && os.Args[1] == "guard" { // started by lkactor run, under another name
+	if len(os.Args) > 1 && os.Args[1] == "supervise" { // started by lkactor run, under another name
 		command.Main()
 	}
 	testscript.Main(suite{m}, map[string]func(){"lkactor": command.Main})

@@ -10,7 +10,7 @@ import (
 )
 
 func TestEveryCommandFollowsTheConventions(t *testing.T) {
-	reportsNothing := []string{"run", "select", "serve", "demo"}
+	reportsNothing := []string{"run", "select", "guard", "serve", "demo"}
 	var visit func(*cobra.Command)
 	visit = func(cmd *cobra.Command) {
 		path := cmd.CommandPath()

@@ -36,7 +36,7 @@ type runFlags struct {
 
 // Commands returns the commands that need process groups and signals.
 func Commands() []*cobra.Command {
-	return []*cobra.Command{newRun(), newAcquire(), newRenew(), newRelease(), newSelect(), newGuard()}
+	return []*cobra.Command{newRun(), newAcquire(), newRenew(), newRelease(), newSelect(), newGuard(), newGuardProcess()}
 }
 
 func newRun() *cobra.Command {
@@ -97,8 +97,8 @@ wait or a higher version replaces the job, and 79 if a lease was lost; see
 				return cli.Exitf(cli.ExitUsage, "--conflict-exit-code requires --wait, --max-queue or --latest; "+
 					"to skip the command if a lock is held, add --wait 0s")
 			}
-			if err := guard.Check(); err != nil {
-				return cli.Exitf(cli.ExitConfig, "cannot track the command's processes: %w", err)
+			if err := checkGuard(); err != nil {
+				return err
 			}
 			return r.run(cmd.Context(), args, cmd.ErrOrStderr())
 		},
@@ -129,9 +129,16 @@ func (r *runFlags) run(ctx context.Context, command []string, stderr io.Writer) 
 	if err != nil && !started && ctx.Err() != nil {
 		return exitBySignal(interruption(ctx, signals))
 	}
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
+	}
+	return exitAsCommand(command, result)
+}
+
+// exitAsCommand returns the error that gives this process the exit code of the job's command. If a
+// signal to this process has ended the job, it terminates the process by the same signal instead.
+func exitAsCommand(command []string, result guard.Result) error {
+	switch {
 	case result.StartError != "":
 		return cli.Exitf(cmp.Or(result.Code, cli.ExitLost), "start %s: %s", command[0], result.StartError)
 	case result.Signal != 0:
@@ -166,7 +173,7 @@ func (r *runFlags) runJob(
 			h.abandon()
 			return err
 		}
-		job := guard.Job{Args: command, Env: env, TTL: r.ttl, Deadline: h.guardDeadline}
+		job := guard.Job{Args: command, Env: env, Lost: h.group.Context().Done(), TTL: r.ttl, Deadline: h.guardDeadline}
 		result, err = job.Run(ctx, signals)
 		started = err == nil && result.StartError == ""
 		if !started {
@@ -234,14 +241,4 @@ func interruption(ctx context.Context, signals *guard.Signals) syscall.Signal {
 func exitBySignal(signal syscall.Signal) error {
 	guard.Raise(signal)
 	return &cli.CodeError{Code: 128 + int(signal)}
-}
-
-// newGuard returns the hidden command that supervises the job of lkactor run.
-func newGuard() *cobra.Command {
-	return &cobra.Command{
-		Use:                "guard FD TTL COMMAND...",
-		Hidden:             true,
-		DisableFlagParsing: true,
-		RunE:               func(_ *cobra.Command, args []string) error { return guard.Main(args) },
-	}
 }

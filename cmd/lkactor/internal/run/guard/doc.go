@@ -1,15 +1,18 @@
 // Package guard runs a job that must be dead before its lease expires, whatever happens to the
 // process that holds the lease. It requires Unix.
 //
-//	wrapper ("lkactor run")       holds the lease; sends deadlines and signals to the guard
-//	├── guard ("lkactor guard")   enforces the latest deadline; reports the result
+//	wrapper ("lkactor run")    holds the lease; sends deadlines and signals to the guard
+//	├── guard                  enforces the latest deadline; reports the result
 //	│   └── job and descendants
-//	└── cat                       detects which signals went to the whole process group
+//	└── cat                    detects which signals went to the whole process group
 //
 // The guard sends SIGTERM when a third of the TTL is left and SIGKILL when a sixth is left. It
 // needs only a clock for that, so the job also ends if the wrapper is killed, stopped or cut off
 // from the service. If the guard is killed, the wrapper kills the job. SIGTERM goes to the main
 // process first, so that a job whose parent forwards the signal does not get it twice.
+//
+// The wrapper can also be "lkactor guard", whose parent holds the locks. It knows no deadline, so
+// the job runs until the parent sends SIGTERM or dies; see [Job].
 //
 // On Linux the job stays in the caller's process group, so terminals and pipelines work as they do
 // without a wrapper, and the guard tracks descendants as a subreaper. Other systems have no

@@ -17,16 +17,24 @@ import (
 
 // This file is the guard process, the parent of the job.
 
+// Command is the first argument of the guard process. It does not begin with "guard", so that a
+// pattern which kills "lkactor guard" leaves this process alive to kill the job.
+const Command = "supervise"
+
 const (
 	// The job gets SIGTERM when its lease has TTL/termFraction left, and SIGKILL when it has
 	// TTL/killFraction left. The time after SIGKILL is a safety margin for a busy machine.
 	termFraction = 3
 	killFraction = 6
-	// pollInterval is how often the guard reads the clock. The guard polls because a timer would
-	// stop while the machine is suspended.
+	// maxSleep is the longest time for which the guard and the wrapper sleep. Timers stop while the
+	// machine is suspended, so it bounds how long a job can outlive its lease after a resumption.
+	maxSleep = time.Second
+	// pollInterval is how often the guard checks a job that is ending. It must poll then, because
+	// only its own children report their exit to it.
 	pollInterval = 20 * time.Millisecond
 	// Processes that outlive the job's main process get SIGTERM after leftoverDelay, which lets a
-	// logger flush its input, and SIGKILL at most leftoverGrace later.
+	// logger flush its input. SIGKILL follows after two grace periods, or leftoverGrace if that is
+	// shorter.
 	leftoverDelay = time.Second
 	leftoverGrace = 5 * time.Second
 )
@@ -35,15 +43,16 @@ const (
 func StopTime(ttl time.Duration) time.Duration { return ttl / termFraction }
 
 // Main is the guard process. A program that uses [Job.Run] must call Main with the remaining
-// arguments when its first argument is "guard". Main returns once the whole job has ended.
+// arguments when its first argument is [Command]. Main returns once the whole job has ended.
 func Main(args []string) error {
-	errUsage := errors.New("guard is an internal command; use lkactor run")
-	if len(args) < 3 {
+	errUsage := errors.New("this command is internal; use lkactor run or lkactor guard")
+	if len(args) < 4 {
 		return errUsage
 	}
 	fd, fdErr := strconv.Atoi(args[0])
-	ttl, ttlErr := time.ParseDuration(args[1])
-	if fdErr != nil || ttlErr != nil {
+	grace, graceErr := time.ParseDuration(args[1])
+	leased, leasedErr := strconv.ParseBool(args[2])
+	if errors.Join(fdErr, graceErr, leasedErr) != nil {
 		return errUsage
 	}
 
@@ -64,9 +73,9 @@ func Main(args []string) error {
 		return nil
 	}
 
-	g := &guard{ttl: ttl, deadline: first.Deadline}
+	g := &guard{leased: leased, grace: grace, stopAt: first.StopAt}
 	out := json.NewEncoder(conn)
-	running := g.start(args[2:], caught)
+	running := g.start(args[3:], caught)
 	if running {
 		_ = out.Encode(g.job.pid)
 		g.wait(updates)
@@ -95,9 +104,10 @@ func readUpdates(conn *os.File) <-chan update {
 
 // A guard is the state of the guard process. All times are on the clock of Now.
 type guard struct {
-	ttl      time.Duration
-	deadline time.Duration
-	group    int // the caller's process group
+	leased   bool          // the wrapper holds a lease for the job
+	grace    time.Duration // from SIGTERM to SIGKILL
+	stopAt   time.Duration // when the job gets SIGTERM
+	group    int           // the caller's process group
 	job      *processTree
 	children chan os.Signal // SIGCHLD
 	result   Result
@@ -112,7 +122,7 @@ type guard struct {
 
 // start starts the job and reports whether it is running. If not, g.result says why.
 func (g *guard) start(args []string, caught <-chan os.Signal) bool {
-	if Now() >= g.deadline-StopTime(g.ttl) {
+	if Now() >= g.stopAt {
 		g.result = Result{Lost: true, StartError: "the lease is about to expire"}
 		return false
 	}
@@ -134,21 +144,19 @@ func (g *guard) start(args []string, caught <-chan os.Signal) bool {
 	return true
 }
 
-// wait enforces the deadline until the job and its descendants have ended.
+// wait returns when the job and its descendants have ended, and stops them when that is due.
 func (g *guard) wait(updates <-chan update) {
-	ticker := time.NewTicker(pollInterval)
-	defer ticker.Stop()
 	for {
 		select {
 		case u, ok := <-updates:
 			if ok {
 				g.apply(u)
-			} else { // the wrapper has died, so stop the job now
+			} else {
 				updates = nil
-				g.deadline = min(g.deadline, Now()+StopTime(g.ttl))
+				g.wrapperDied()
 			}
 		case <-g.children:
-		case <-ticker.C:
+		case <-time.After(g.sleepTime(Now())):
 		}
 
 		hasChildren := g.reap()
@@ -161,16 +169,36 @@ func (g *guard) wait(updates <-chan update) {
 	}
 }
 
-// apply records a deadline and forwards a signal to the main process, unless that has it already.
+// sleepTime returns how long the guard may sleep, unless an update or a child's exit wakes it.
+func (g *guard) sleepTime(now time.Duration) time.Duration {
+	ending := g.exitedAt != 0 || g.result.Lost
+	if ending || g.job.awaitsTerminal() {
+		return pollInterval
+	}
+	return min(g.stopAt-now, maxSleep)
+}
+
+// wrapperDied stops the job now. A lease outlives the wrapper, which leaves the job time to clean
+// up. Without a lease, the guard cannot know whether the locks have passed on already.
+func (g *guard) wrapperDied() {
+	g.stopAt = min(g.stopAt, Now())
+	if !g.leased {
+		g.grace = 0
+	}
+}
+
+// apply records when to stop the job, and forwards a signal to the main process unless that has it
+// already.
 func (g *guard) apply(u update) {
 	// A keepalive may succeed just as the job gets SIGTERM, but that job must still be killed.
-	if g.termination == nil || u.Deadline < g.deadline {
-		g.deadline = u.Deadline
+	if g.termination == nil || u.StopAt < g.stopAt {
+		g.stopAt = u.StopAt
 	}
-	if u.Signal != 0 && g.exitedAt == 0 {
+	// terminate lists the job's processes before it sends SIGTERM, so that it spares their cleanup.
+	leftToTerminate := u.Signal == syscall.SIGTERM && Now() >= g.stopAt
+	if u.Signal != 0 && g.exitedAt == 0 && !leftToTerminate {
 		delivered := u.ToGroup && g.inGroup(g.job.pid)
-		sentByGuard := u.Signal == syscall.SIGTERM && g.termination != nil
-		if !delivered && !sentByGuard {
+		if !delivered {
 			_ = syscall.Kill(g.job.pid, u.Signal)
 		}
 		if u.Signal == syscall.SIGTERM {
@@ -216,15 +244,15 @@ func (g *guard) reap() (hasChildren bool) {
 	return true
 }
 
-// enforce stops the job if the lease is about to expire. If the job's main process has ended, it
-// stops the processes that are left.
+// enforce stops the job if that is due. If the job's main process has ended, it stops the processes
+// that are left.
 func (g *guard) enforce() {
 	now := Now()
-	termAt := g.deadline - StopTime(g.ttl)
-	killAt := g.deadline - g.ttl/killFraction
+	termAt := g.stopAt
+	killAt := g.stopAt + g.grace
 	if g.exitedAt != 0 {
 		termAt = min(termAt, g.exitedAt+leftoverDelay)
-		grace := min(StopTime(g.ttl), leftoverGrace)
+		grace := min(2*g.grace, leftoverGrace)
 		killAt = min(killAt, g.exitedAt+leftoverDelay+grace)
 	} else if now >= termAt {
 		g.result.Lost = true

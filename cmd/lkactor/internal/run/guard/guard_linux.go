@@ -12,6 +12,7 @@ import (
 	"strings"
 	"syscall"
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -61,6 +62,33 @@ func executable() (string, error) { return "/proc/self/exe", nil }
 // becomeSubreaper makes this process the parent of its orphaned descendants.
 func becomeSubreaper() { _ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }
 
+// DiesWithParent reports whether the kernel signals this process when its parent ends, as it does
+// the main process of a job. Only the main thread has that setting, so call it during package
+// initialization.
+func DiesWithParent() bool {
+	var signal int32
+	_, _, errno := unix.Syscall(unix.SYS_PRCTL, unix.PR_GET_PDEATHSIG, uintptr(unsafe.Pointer(&signal)), 0)
+	return errno == 0 && signal != 0
+}
+
+// AwaitParentExit sleeps until the parent process, whose ID is given, has ended with all its
+// threads. It may return early, and returns an error if the system cannot wait for that.
+func AwaitParentExit(parent int) error {
+	fd, err := unix.PidfdOpen(parent, 0) // available since Linux 5.3
+	if err != nil {
+		return err
+	}
+	defer unix.Close(fd)
+	if os.Getppid() != parent {
+		return nil // fd may refer to another process, which has reused the ID
+	}
+	_, err = unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, -1)
+	if errors.Is(err, unix.EINTR) {
+		return nil
+	}
+	return err
+}
+
 // A processTree is the job's main process and all other descendants of the guard.
 type processTree struct{ pid int }
 
@@ -81,6 +109,8 @@ func (*processTree) poll(hasChildren bool) bool { return hasChildren }
 
 // stopped does nothing, because job control is up to the caller's shell.
 func (*processTree) stopped(syscall.Signal) {}
+
+func (*processTree) awaitsTerminal() bool { return false }
 
 // processes maps each process of the job to its parent.
 func (*processTree) processes(time.Duration) map[int]int {

@@ -110,14 +110,15 @@ func TestSignalsOfTheGuard(t *testing.T) {
 			main, child := startCat(), startCat()
 			defer stopCat(main)
 			defer stopCat(child)
-			g := &guard{ttl: cmp.Or(test.ttl, time.Hour), job: &processTree{main.Process.Pid}}
+			ttl := cmp.Or(test.ttl, time.Hour)
+			g := &guard{leased: true, grace: ttl / killFraction, job: &processTree{main.Process.Pid}}
 			if !test.leftGroup {
 				g.group = syscall.Getpgrp()
 			}
 			if test.exitedAgo != 0 {
 				g.exitedAt = Now() - test.exitedAgo
 			}
-			test.update.Deadline = Now() + cmp.Or(test.left, time.Hour)
+			test.update.StopAt = Now() + cmp.Or(test.left, time.Hour) - StopTime(ttl)
 			g.apply(test.update)
 			g.enforce()
 			if pending(main) != test.main || pending(child) != test.child {

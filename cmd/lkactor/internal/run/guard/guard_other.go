@@ -6,6 +6,7 @@ package guard
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -19,7 +20,7 @@ import (
 
 // This file is the portable part of the guard. Without Linux's subreapers, the guard can find the
 // job's processes only by giving them a process group of their own. The caller's group is the one
-// in which "lkactor run" was started.
+// in which the wrapper was started.
 
 const (
 	sharesGroup = false // the guard and the job each have their own process group
@@ -40,6 +41,13 @@ func Now() time.Duration {
 func Check() error { return nil }
 
 func executable() (string, error) { return os.Executable() }
+
+// DiesWithParent reports whether the kernel signals this process when its parent ends. This guard
+// does not ask for that.
+func DiesWithParent() bool { return false }
+
+// AwaitParentExit returns an error, because there is no portable way to wait for a parent.
+func AwaitParentExit(int) error { return errors.ErrUnsupported }
 
 // Without subreapers, orphans cannot be found.
 func becomeSubreaper() {}
@@ -109,6 +117,9 @@ func (t *processTree) stopped(s syscall.Signal) {
 	}
 	t.needsTerminal = s == syscall.SIGTTIN || s == syscall.SIGTTOU
 }
+
+// awaitsTerminal reports whether the job is stopped until the shell's "fg", which only poll notices.
+func (t *processTree) awaitsTerminal() bool { return t.needsTerminal }
 
 // maxListTime limits how long listing a job's processes may delay its SIGTERM.
 const maxListTime = 5 * time.Second

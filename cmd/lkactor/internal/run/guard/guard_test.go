@@ -24,7 +24,7 @@ func TestMain(m *testing.M) {
 	switch {
 	case len(os.Args) > 1 && os.Args[1] == "wrapper":
 		wrapperMain(os.Args[2])
-	case len(os.Args) > 1 && os.Args[1] == "guard":
+	case len(os.Args) > 1 && os.Args[1] == Command:
 		go func() {
 			for range time.Tick(50 * time.Millisecond) {
 				runtime.GC() // as during a long job; a finalizer must not close the connection
@@ -47,12 +47,24 @@ idle() { i=0; until [ -e done ] || [ $((i += 1)) -gt 400 ]; do sleep 0.05; done;
 await() { i=0; until [ -e $1 ] || [ $((i += 1)) -gt 2000 ]; do sleep 0.01; done; }
 `
 
-// wrapperMain runs a script as a job, and prints the result. $WRAPPER is its process ID.
+// wrapperMain runs a script as a job, and prints the result. $WRAPPER is its process ID. If $GRACE
+// is set, the job has that grace period instead of a lease. Its locks are lost once the file "lost"
+// exists.
 func wrapperMain(script string) {
 	deadline := Now() + time.Hour
 	var previous time.Duration
+	lost := make(chan struct{})
+	go func() {
+		defer close(lost)
+		for range time.Tick(10 * time.Millisecond) {
+			if _, err := os.Stat("lost"); err == nil {
+				return
+			}
+		}
+	}()
 	job := Job{
 		Args: []string{"sh", "-c", prelude + script},
+		Lost: lost,
 		Env:  append(os.Environ(), "WRAPPER="+strconv.Itoa(os.Getpid())),
 		TTL:  time.Hour,
 		Deadline: func() time.Duration {
@@ -64,6 +76,9 @@ func wrapperMain(script string) {
 			}
 			return deadline
 		},
+	}
+	if grace, err := time.ParseDuration(os.Getenv("GRACE")); err == nil {
+		job = Job{Args: job.Args, Env: job.Env, Lost: lost, Grace: grace}
 	}
 	result, err := job.Run(CatchSignals(context.Background()))
 	if err != nil {
@@ -150,6 +165,53 @@ func TestJobEndsBeforeItsLease(t *testing.T) {
 			script: `trap 'kill -KILL $WRAPPER' TERM; left 10m1s; idle >&3`,
 		},
 		{name: "killed guard", script: `idle & sleep 0.1; kill -KILL $PPID; idle`, want: "code 137"},
+	})
+}
+
+func TestJobWithoutALease(t *testing.T) {
+	const long, short = "export GRACE=1h", "export GRACE=1s"
+	runScenarios(t, []scenario{
+		{name: "success", setup: short, script: `sleep 1.5; exit 3`, want: "code 3"},
+		{
+			name:   "cleanup",
+			setup:  long,
+			script: `trap 'sleep 0.3; echo TERM; exit 7' TERM; kill $WRAPPER; idle`,
+			want:   "TERM; code 7, lost",
+		},
+		{
+			name:   "descendants",
+			setup:  long,
+			script: `(trap 'echo child; exit' TERM; : >ready; idle) & await ready; kill $WRAPPER; idle`,
+			want:   "child; code 143, terminated, lost",
+		},
+		{
+			name:   "cleanup command",
+			setup:  long,
+			script: `trap '(sleep 0.3; echo done) & exit 7' TERM; kill $WRAPPER; idle`,
+			want:   "done; code 7, lost",
+		},
+		{name: "end of the grace", setup: short, script: `trap '' TERM; idle & kill $WRAPPER; wait`, want: "code 137, lost"},
+		{
+			name:   "repeated SIGTERM extends nothing",
+			setup:  short,
+			script: `trap '' TERM; idle & while kill -0 $!; do kill $WRAPPER; sleep 0.1; done`,
+			want:   "code 137, lost",
+		},
+		{
+			name:   "other signal",
+			setup:  short,
+			script: `trap 'echo HUP; : >got' HUP; kill -HUP $WRAPPER; await got; sleep 1.5`,
+			want:   "HUP; code 0",
+		},
+		{name: "lost locks", setup: long, script: `trap 'echo TERM' TERM; idle & : >lost; idle`, want: "code 137, lost"},
+		{
+			name:   "lost locks during the grace",
+			setup:  long,
+			script: `trap ': >lost' TERM; kill $WRAPPER; idle`,
+			want:   "code 137, lost",
+		},
+		{name: "killed wrapper", setup: long, script: `trap 'echo TERM' TERM; idle & kill -KILL $WRAPPER; idle`},
+		{name: "killed guard", setup: long, script: `idle & sleep 0.1; kill -KILL $PPID; idle`, want: "code 137"},
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"os/signal"
 	"slices"
@@ -15,20 +16,76 @@ import (
 	"time"
 )
 
-// This file is the wrapper's side. It starts the guard, and then keeps sending it the lease's
-// deadline and the signals for the job.
+// This file is the wrapper's side. It starts the guard, and then keeps sending it the time at which
+// to stop the job, and the signals for the job.
 
-// maxUpdateInterval bounds the delay before the guard learns of a revocation, even if the TTL is
-// long.
-const maxUpdateInterval = 250 * time.Millisecond
+const (
+	// While a keepalive is due, the wrapper reads the deadline every TTL/updateFraction, and at least
+	// every maxUpdateInterval.
+	updateFraction    = 50
+	maxUpdateInterval = 250 * time.Millisecond
+	// These times on the clock of Now leave room to add a grace period.
+	never   time.Duration = math.MaxInt64 / 2
+	longAgo               = -never
+)
 
-// A Job is a command that runs under a lease. It inherits the same descriptors as this process.
+// A Job is a command that runs under a guard. It inherits the same descriptors as this process.
+//
+// A job has either a lease, which TTL and Deadline describe, or a Grace. A job without a lease runs
+// under the locks of another process. It is stopped when the wrapper receives SIGTERM, and killed
+// without a grace period when the wrapper dies or Lost is closed.
 type Job struct {
-	Args []string      // the command, which is looked up as by execvp, and its arguments
-	Env  []string      // the complete environment
-	TTL  time.Duration // of the session
+	Args []string // the command, which is looked up as by execvp, and its arguments
+	Env  []string // the complete environment
+	// Lost is closed when the job's locks are lost. With a lease, that only makes Run call Deadline.
+	Lost <-chan struct{}
+
+	TTL time.Duration // of the session
 	// Deadline returns when the lease expires, on the clock of [Now]. Run polls it.
 	Deadline func() time.Duration
+
+	Grace time.Duration // from SIGTERM to SIGKILL
+}
+
+func (j Job) leased() bool { return j.Deadline != nil }
+
+func (j Job) grace() time.Duration {
+	if j.leased() {
+		return StopTime(j.TTL) - j.TTL/killFraction
+	}
+	return j.Grace
+}
+
+// stopAt returns when the job must get SIGTERM. u has the previous result, and the signal that the
+// wrapper has received since then.
+func (j Job) stopAt(u update) time.Duration {
+	if j.leased() {
+		return j.Deadline() - StopTime(j.TTL)
+	}
+	select {
+	case <-j.Lost:
+		return longAgo
+	default:
+	}
+	if u.Signal == syscall.SIGTERM {
+		return min(u.StopAt, Now())
+	}
+	return u.StopAt
+}
+
+// sleepTime returns how long the wrapper may sleep if the job gets SIGTERM after untilStop.
+//
+// The client does not announce extensions, so the wrapper has to poll for them. A keepalive is sent
+// by the time a third of the TTL has passed, which is a third of the TTL before SIGTERM. From then
+// on the wrapper polls quickly. If it were paused before it had passed the extension on, the guard
+// would stop a job whose lease is healthy.
+func (j Job) sleepTime(untilStop time.Duration) time.Duration {
+	if !j.leased() {
+		return maxSleep
+	}
+	untilKeepAlive := untilStop - j.TTL/3
+	quickly := min(j.TTL/updateFraction, maxUpdateInterval)
+	return max(quickly, min(untilKeepAlive, maxSleep))
 }
 
 // A Result describes how a job ended.
@@ -39,7 +96,8 @@ type Result struct {
 	// Signal, if not zero, is a signal that the wrapper received and that ended the job. See
 	// [Raise].
 	Signal syscall.Signal
-	// Lost reports whether the guard stopped or skipped the job because the lease was expiring.
+	// Lost reports whether the guard stopped or skipped the job. For a job with a lease, that means
+	// that the lease was expiring.
 	Lost bool
 	// EndedAt is when the guard saw that the job had ended, on the clock of [Now], or zero.
 	EndedAt time.Duration
@@ -57,9 +115,9 @@ type Result struct {
 // direction, the guard sends one byte when it is ready, the job's PID (0 if it did not start), and
 // a Result. Messages are JSON.
 type update struct {
-	Deadline time.Duration
-	Signal   syscall.Signal // to forward, or zero
-	ToGroup  bool           // the caller's whole process group has received Signal
+	StopAt  time.Duration  // when the job gets SIGTERM, on the clock of Now
+	Signal  syscall.Signal // to forward, or zero
+	ToGroup bool           // the caller's whole process group has received Signal
 }
 
 // Run runs the job under a guard and returns once it and its descendants have ended. From the start
@@ -104,7 +162,8 @@ func (j Job) startGuard() (*os.Process, *os.File, error) {
 	defer syscall.Close(fds[1])
 	syscall.CloseOnExec(fds[0])
 
-	args := append([]string{os.Args[0], "guard", strconv.Itoa(fds[1]), j.TTL.String()}, j.Args...)
+	args := []string{os.Args[0], Command, strconv.Itoa(fds[1]), j.grace().String(), strconv.FormatBool(j.leased())}
+	args = append(args, j.Args...)
 	guard, err := os.StartProcess(self, args, &os.ProcAttr{
 		Env:   j.Env,
 		Files: []*os.File{os.Stdin, os.Stdout, os.Stderr},
@@ -134,22 +193,25 @@ func (j Job) supervise(
 		}
 		done <- decoder.Decode(&result)
 	}()
-	ticker := time.NewTicker(min(j.TTL/50, maxUpdateInterval))
-	defer ticker.Stop()
 
 	received := make(map[syscall.Signal]bool)
-	var next update
+	lost := j.Lost
+	var sent update
+	next := update{StopAt: never}
 	for {
-		deadline := j.Deadline()
-		expiring := Now() >= deadline-StopTime(j.TTL)
-		if deadline != next.Deadline || next.Signal != 0 || expiring {
-			next.Deadline = deadline
+		next.StopAt = j.stopAt(next)
+		untilStop := next.StopAt - Now()
+		stopping := untilStop <= 0
+		if next != sent || stopping {
 			_ = json.NewEncoder(conn).Encode(next) // if the guard has died, done reports it
-			_ = guard.Signal(syscall.SIGCONT)      // a stopped guard could not enforce the deadline
-			next = update{Deadline: deadline}
+			_ = guard.Signal(syscall.SIGCONT)      // a stopped guard could not stop the job
+			next = update{StopAt: next.StopAt}
+			sent = next
 		}
 		select {
-		case <-ticker.C:
+		case <-time.After(j.sleepTime(untilStop)):
+		case <-lost:
+			lost = nil
 		case s := <-signals:
 			next.Signal = s.(syscall.Signal)
 			next.ToGroup = detector.justSaw(next.Signal)
@@ -157,9 +219,10 @@ func (j Job) supervise(
 		case err := <-done:
 			if err != nil {
 				killOrphans(pid)
-				return Result{Code: 128 + int(syscall.SIGKILL), Lost: expiring}
+				return Result{Code: 128 + int(syscall.SIGKILL), Lost: stopping}
 			}
-			result.Late = result.EndedAt >= deadline // the guard may have missed extensions
+			deadline := sent.StopAt + StopTime(j.TTL) // the guard may have missed extensions
+			result.Late = j.leased() && result.EndedAt >= deadline
 			result.Interrupted = wasInterrupted(received, signals, detector)
 			if result.Code == 0 {
 				return result

@@ -11,6 +11,29 @@ import (
 	"time"
 )
 
+func socketPair(t *testing.T) (wrapperEnd, guardEnd *os.File) {
+	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	wrapperEnd = os.NewFile(uintptr(fds[0]), "wrapper")
+	guardEnd = os.NewFile(uintptr(fds[1]), "guard")
+	t.Cleanup(func() {
+		wrapperEnd.Close()
+		guardEnd.Close()
+	})
+	return wrapperEnd, guardEnd
+}
+
+// reportEnd plays a guard whose job has ended.
+func reportEnd(t *testing.T, guardEnd *os.File, result Result) {
+	const pid = 0
+	encoder := json.NewEncoder(guardEnd)
+	if err := errors.Join(encoder.Encode(pid), encoder.Encode(result)); err != nil {
+		t.Fatal(err)
+	}
+}
+
 // A guard that was stalled has missed extensions, so only the wrapper can tell whether the job has
 // ended in time. The test plays a guard that reads no update.
 func TestWrapperDecidesWhetherJobEndedLate(t *testing.T) {
@@ -24,20 +47,8 @@ func TestWrapperDecidesWhetherJobEndedLate(t *testing.T) {
 	job := Job{TTL: time.Hour, Deadline: func() time.Duration { return deadline }}
 
 	for endedAt, want := range map[time.Duration]bool{deadline - 1: false, deadline: true} {
-		fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
-		if err != nil {
-			t.Fatal(err)
-		}
-		wrapperEnd := os.NewFile(uintptr(fds[0]), "wrapper")
-		defer wrapperEnd.Close()
-		guardEnd := os.NewFile(uintptr(fds[1]), "guard")
-		defer guardEnd.Close()
-
-		const pid = 0
-		encoder := json.NewEncoder(guardEnd)
-		if err := errors.Join(encoder.Encode(pid), encoder.Encode(Result{EndedAt: endedAt, Late: !want})); err != nil {
-			t.Fatal(err)
-		}
+		wrapperEnd, guardEnd := socketPair(t)
+		reportEnd(t, guardEnd, Result{EndedAt: endedAt, Late: !want})
 		if got := job.supervise(self, wrapperEnd, nil, detector).Late; got != want {
 			t.Errorf("Late = %v for a job that ended %v before the deadline, want %v", got, deadline-endedAt, want)
 		}
