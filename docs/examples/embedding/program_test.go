@@ -24,7 +24,8 @@ import (
 const roleVariable = "EMBEDDING_TEST_ROLE"
 
 var programs = map[string]func(){
-	"main": main,
+	"main":   main,
+	"script": func() { log.Print(run([]job.Task{exportTask()})) },
 	"stuck": func() {
 		log.Fatal(run([]job.Task{{Func: func(context.Context, *client.Group) error {
 			fmt.Println("stuck")
@@ -50,6 +51,7 @@ func runProgram(t *testing.T, role string, onStart func(*os.Process)) (output, e
 	defer cancel()
 	cmd := exec.CommandContext(ctx, os.Args[0])
 	cmd.Env = append(os.Environ(), roleVariable+"="+role)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	stdout, err := cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
