@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -70,11 +71,30 @@ func Reach[T any](
 	if IsTerminal(os.Stderr) {
 		servers := strings.Join(config.Endpoints, ",")
 		notice := fmt.Sprintf("lkactor: trying to reach %s for up to %v", servers, c.Timeout)
+		if isDefault(config.Endpoints) {
+			notice += "; is 'lkactor serve' running?"
+		}
 		timer := time.AfterFunc(connectNoticeDelay, func() { PrintLine(os.Stderr, notice) })
 		defer timer.Stop()
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 	result, err := connect(ctx, config)
-	return result, ServiceError(err)
+	return result, connectError(err, config.Endpoints)
+}
+
+func isDefault(endpoints []string) bool {
+	return slices.Equal(endpoints, []string{transport.DefaultServer})
+}
+
+// connectError is like ServiceError, for an attempt to connect to endpoints. If the default address
+// refuses connections, the user has probably not started a server yet.
+func connectError(err error, endpoints []string) error {
+	// The transport reports each address's failure only as text. Windows says "actively refused it".
+	refused := errors.Is(err, context.DeadlineExceeded) && strings.Contains(err.Error(), " refused")
+	if refused && isDefault(endpoints) {
+		return Exitf(ExitUnavailable, "the lock service is unavailable: %w\n"+
+			"Start a server with 'lkactor serve', or set --server or LKACTOR_SERVER to the address of yours.", err)
+	}
+	return ServiceError(err)
 }
