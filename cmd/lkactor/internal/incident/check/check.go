@@ -43,7 +43,7 @@ func Run(ctx context.Context, log, results *trace.Log) (*Report, error) {
 
 	c := &comparison{report: newReport(), diverged: make(map[string]bool)}
 	c.plain = trace.NewPlain(func(e *trace.Event) {
-		if e.IsProblem() {
+		if e.Kind == trace.Deadlock || e.Kind == trace.StaleWrite {
 			c.report.note("By the rules, this log contains a deadlock or a rejected stale write. " +
 				"See 'lkactor explain --problems'.")
 		}
@@ -92,6 +92,9 @@ func Run(ctx context.Context, log, results *trace.Log) (*Report, error) {
 		}
 	}
 
+	if invalid := c.plain.Invalid(); invalid != "" {
+		c.report.note("This log has " + invalid + ".")
+	}
 	if c.consequences > 0 {
 		c.report.note(fmt.Sprintf("Later differences that may follow from these problems: %d.", c.consequences))
 	}
@@ -161,6 +164,8 @@ func (c *comparison) diagnose(op *plain.Operation, want, got result) Finding {
 	expired := end != nil && end.Kind == trace.Expired
 	grant := c.plain.Grant(op.Lock, want.client)
 	switch {
+	case strings.HasPrefix(want.outcome, "error: ") && trace.InvalidReason(op) != "":
+		return fault(WrongResult, "", "The operation is invalid: "+trace.InvalidReason(op)+".")
 	case want.outcome == stale && got.outcome == "ok":
 		return fault(StaleWrite, "F1", "A late write was accepted after a write with a higher token.")
 	case want.outcome == "ok" && got.outcome == stale:

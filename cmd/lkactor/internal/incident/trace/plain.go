@@ -3,6 +3,8 @@ package trace
 import (
 	"fmt"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
@@ -20,6 +22,9 @@ type Plain struct {
 	op     *plain.Operation // the current operation, or the current run of a repeat
 	repeat *plain.Operation // the repeat in progress, if any
 	now    lease.Instant
+
+	invalid      int    // the number of invalid operations, counting each run of a repeat
+	firstInvalid string // its position and reason
 }
 
 type holder struct{ lock, client string }
@@ -44,6 +49,16 @@ func (p *Plain) Do(op *plain.Operation) (result plain.Result) {
 	p.position = Position{Operation: p.position.Operation + 1}
 	p.machine.Do(op, &result)
 	return result
+}
+
+// Invalid returns a phrase about the invalid operations so far, such as "2 invalid operations, which
+// the rules reject; the first is #7: REASON", or "" if there were none.
+func (p *Plain) Invalid() string {
+	if p.invalid == 0 {
+		return ""
+	}
+	count := english.Plural(p.invalid, "invalid operation", "")
+	return fmt.Sprintf("%s, which the rules reject; the first is %s", count, p.firstInvalid)
 }
 
 // LastEnd returns the event that ended the client's latest lease or request on the lock, or nil.
@@ -80,6 +95,8 @@ func (p *Plain) end(r *plain.Result) {
 		p.wrote(e, fmt.Sprintf("set %s to %s", escape.Quoted(p.op.Key), escape.Quoted(p.op.Value)))
 	case r.Outcome == plain.Failed && r.Code == plain.StaleToken:
 		p.staleWrite(e, p.op.Key, 0)
+	case r.Outcome == plain.Failed && InvalidReason(p.op) != "":
+		p.rejectInvalid(e, r.Code)
 	case r.Outcome == plain.Failed:
 		e.Kind = Failed
 		e.Text = p.describeFailure(e, r.Code)
@@ -111,12 +128,20 @@ func InvalidReason(op *plain.Operation) string {
 	return ""
 }
 
-// describeFailure explains why the current operation was rejected.
-func (p *Plain) describeFailure(e *Event, code plain.Code) string {
-	if reason := InvalidReason(p.op); reason != "" {
-		return fmt.Sprintf("operation rejected (%v): %s", code, reason)
+// rejectInvalid makes e the failure of the current operation, which is invalid, and counts it.
+func (p *Plain) rejectInvalid(e *Event, code plain.Code) {
+	reason := InvalidReason(p.op)
+	e.Kind = Failed
+	e.invalid = true
+	e.Text = fmt.Sprintf("operation rejected (%v): %s", code, reason)
+	if p.invalid == 0 {
+		p.firstInvalid = fmt.Sprintf("%s: %s", e.Position, reason)
 	}
+	p.invalid++
+}
 
+// describeFailure explains why the state made the current operation fail.
+func (p *Plain) describeFailure(e *Event, code plain.Code) string {
 	l := p.lock(e.Lock)
 	end := p.LastEnd(e.Lock, e.Client)
 	var reason string
