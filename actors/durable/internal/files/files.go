@@ -26,7 +26,8 @@ func MakeDir(dir string) error {
 	if err == nil && !info.IsDir() {
 		return &fs.PathError{Op: "open", Path: dir, Err: errors.New("not a directory")}
 	}
-	if !errors.Is(err, fs.ErrNotExist) {
+	isRoot := filepath.Dir(dir) == dir // on Windows, a drive may be missing
+	if !errors.Is(err, fs.ErrNotExist) || isRoot {
 		return err
 	}
 	if err := MakeDir(filepath.Dir(dir)); err != nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"time"
+	_ "time/tzdata" // for --zone, because Windows and the container image have no zone files
 
 	"github.com/spf13/cobra"
 

@@ -5,4 +5,4 @@ package run
 import "github.com/spf13/cobra"
 
 // Commands returns the commands that need process groups and signals.
-func Commands() []*cobra.Command { return nil }
+func Commands() []*cobra.Command { return unsupportedCommands() }
