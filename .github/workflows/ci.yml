@@ -36,9 +36,20 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/setup-go@v5
         with:
-          go-version: "1.26"
+          go-version: stable
       - run: go run ./cmd/lkactor replay docs/examples/inc-5127.json
       - run: go test ./...
+
+  windows:
+    runs-on: windows-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-go@v5
+        with:
+          go-version: stable
+      - run: go run ./cmd/lkactor replay docs/examples/inc-5127.json
+      - run: go test ./actors/job ./actors/server ./sequencer
 
   vulnerabilities:
     runs-on: ubuntu-latest

@@ -92,7 +92,7 @@ func TestInteractiveReplay(t *testing.T) {
 func TestHostileArguments(t *testing.T) {
 	const hostile = "a\x1b[31m\r\x7f\u202e\xff"
 	dir := t.TempDir()
-	log := filepath.Join(dir, hostile+".json")
+	log := filepath.Join(dir, strings.ToValidUTF8(hostile, "")+".json") // APFS refuses other names
 	if err := os.WriteFile(log, []byte(`[["acquire",5,"a","L",5],["read",4,"L","k"],`), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,7 @@
 package incident
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -85,7 +86,7 @@ run/merge     0.0s     3.0s                                     ███
 This covers 2026-03-01 03:00:00 to 2026-03-01 03:00:24. The order of the jobs is inferred from their locks.
 
 To see who held pool while run/align waited, run:
-  lkactor explain `+s.dir+` --lock pool --from 2026-03-01T03:00:13.000Z --to 2026-03-01T03:00:19.000Z
+  lkactor explain `+cli.ShellWord(s.dir, "")+` --lock pool --from 2026-03-01T03:00:13.000Z --to 2026-03-01T03:00:19.000Z
 `)
 	s.explain("--lock pool --from 2026-03-01T03:00:13.000Z --to 2026-03-01T03:00:19.000Z", `"run/align" queued`, `granted to "run/align"`)
 	s.explain("--critical-path run/ --json", `"job_count":5,"total_seconds":24,"worked_seconds":17,`+
@@ -301,14 +302,18 @@ func TestCriticalPathErrors(t *testing.T) {
 		code    int
 		message string
 	}{
-		{"--critical-path nightly/ " + s.dir, cli.ExitFailed, `begins with "nightly/"`},
-		{"--critical-path run/ --to 2026-02-01 " + s.dir, cli.ExitFailed, "before the history"},
+		{"--critical-path nightly/ DIR", cli.ExitFailed, `begins with "nightly/"`},
+		{"--critical-path run/ --to 2026-02-01 DIR", cli.ExitFailed, "before the history"},
 		{"--critical-path run/ " + plainLog, cli.ExitUsage, "a plain log has no sessions"},
-		{"--critical-path run/ --format svg " + s.dir, cli.ExitUsage, "or a timeline"},
-		{"--critical-path run/ --lock A " + s.dir, cli.ExitUsage, "cannot be combined"},
-		{"--critical-path= " + s.dir, cli.ExitUsage, "such as nightly/"},
+		{"--critical-path run/ --format svg DIR", cli.ExitUsage, "or a timeline"},
+		{"--critical-path run/ --lock A DIR", cli.ExitUsage, "cannot be combined"},
+		{"--critical-path= DIR", cli.ExitUsage, "such as nightly/"},
 	} {
-		_, err := runExplain(t, strings.Fields(test.args)...)
+		args := strings.Fields(test.args)
+		if i := slices.Index(args, "DIR"); i >= 0 {
+			args[i] = s.dir // it may contain a space
+		}
+		_, err := runExplain(t, args...)
 		if cli.ExitCode(err) != test.code || !strings.Contains(cli.ErrorMessage(err), test.message) {
 			t.Errorf("%s: got %v, want exit code %d and %q", test.args, err, test.code, test.message)
 		}
