@@ -49,6 +49,19 @@ func TestPoolIsResizedWhileItsJobsRun(t *testing.T) {
 	})
 }
 
+func TestJobGetsOneSlotOfAPoolThatItListsRepeatedly(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		slot := client.Lock("pool", client.Limit(3))
+		job := client.Job{Locks: []client.Claim{slot, slot, slot}}
+		_, err := c.Run(t.Context(), job, func(ctx context.Context, _ *client.Group) error {
+			lock, err := admin.New(c).GetLock(ctx, "pool")
+			wantEqual(t, "holders", len(lock.GetHolders()), 1)
+			return err
+		})
+		check(t, err)
+	})
+}
+
 func TestSetPoolSizeRefusesMistakes(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		ctx := t.Context()

@@ -11,6 +11,8 @@ import psycopg
 import psycopg2
 import pytest
 import sqlalchemy
+from alembic.autogenerate import compare_metadata
+from alembic.migration import MigrationContext
 from harness import GUIDES, TIMEOUT, Job, Server, background, eventually
 from sqlalchemy import orm
 
@@ -332,3 +334,17 @@ def test_django(server, owner):
     with Job(code) as job:
         assert job.finish() == "another job has taken over\n"
     assert totals(owner) == [0, 1042]
+
+
+def test_guide_hides_the_token_table_from_alembic(postgres, owner):
+    engine = sqlalchemy.create_engine("postgresql+psycopg://", creator=lambda: psycopg.connect(postgres, user="owner"))
+
+    def dropped_tables(**options):
+        with engine.connect() as conn:
+            changes = compare_metadata(MigrationContext.configure(conn, opts=options), sqlalchemy.MetaData())
+        return {change[1].name for change in changes if change[0] == "remove_table"}
+
+    include_name = eval(re.search(r"`include_name=(.*?)`", GUIDE)[1])
+    assert dropped_tables() == {"export", "lkactor_fence"}
+    assert dropped_tables(include_name=include_name) == {"export"}
+    engine.dispose()
