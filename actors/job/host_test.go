@@ -147,6 +147,25 @@ func TestStoppedDescendantIsNotRevived(t *testing.T) {
 	}
 }
 
+func TestStoppedFromAnotherActorSilencesNothing(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		p.run(actorTask(actor.PropsFromFunc(func(ctx actor.Context) {
+			switch ctx.Message().(type) {
+			case *actor.Started:
+				report := on[*actor.Stopped](func(ctx actor.Context) {
+					ctx.Send(ctx.Parent(), ctx.Message())
+					ctx.Send(ctx.Parent(), "finish")
+				})
+				ctx.Poison(ctx.Spawn(actor.PropsFromFunc(report)))
+			case string:
+				ctx.Stop(ctx.Self())
+			}
+		})))
+		check(t, p.result())
+	})
+}
+
 func TestDescendantCanForwardEverythingToItsParent(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		starts := 0

@@ -57,7 +57,7 @@ func (c *silencingContext[Future]) Receive(envelope *actor.MessageEnvelope) {
 	case *actor.Stopping:
 		c.stopping.Store(true)
 	case *actor.Stopped:
-		c.stopped = true
+		c.stopped = c.stopping.Load() // otherwise another actor has sent the message
 	}
 	c.Context.Receive(envelope)
 }
