@@ -1,4 +1,4 @@
-//go:build linux && integration
+//go:build linux && integration && !portableguard
 
 package e2e
 
@@ -26,25 +26,53 @@ func TestGuardOutlivesTheThreadThatStartedIt(t *testing.T) {
 	t.Parallel()
 	sh := newShell(t)
 	var job *process
-	var thread int
-	for thread == 0 {
-		ended := make(chan struct{})
+	thread := os.Getpid()
+	started := make(chan struct{})
+	for thread == os.Getpid() { // the main thread never ends
+		locked := make(chan int)
 		go func() {
-			defer close(ended)
-			runtime.LockOSThread() // the thread ends with this goroutine, unless it is the main one
-			if syscall.Gettid() != os.Getpid() {
-				thread = syscall.Gettid()
-				job = sh.start("lkactor guard -- sh -c 'echo started; cat; sleep 0.5'")
-				job.await("started")
+			runtime.LockOSThread() // the thread ends with this goroutine
+			id := syscall.Gettid()
+			if id == os.Getpid() {
+				locked <- id
+				return
 			}
+			job = sh.start("lkactor guard -- sh -c 'echo started; cat; sleep 0.5'")
+			locked <- id
+			<-started
 		}()
-		<-ended
+		thread = <-locked
 	}
+	job.await("started")
+	close(started)
 	await(t, "no such file", func() string {
 		_, err := os.Stat(fmt.Sprint("/proc/self/task/", thread))
 		return fmt.Sprint(err)
 	})
 	job.finish(0, "^started\n$")
+}
+
+// A prompt from the background makes the kernel send these signals to the whole process group.
+func TestGuardStopsAJobThatPrompts(t *testing.T) {
+	t.Parallel()
+	for _, signal := range []syscall.Signal{syscall.SIGTTIN, syscall.SIGTTOU} {
+		cmd := newShell(t).command(`exec lkactor guard -- sh -c 'echo $$; exec sleep 1000'`)
+		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+		stdout, err := cmd.StdoutPipe()
+		check(t, err)
+		check(t, cmd.Start())
+		defer time.AfterFunc(testTimeout, func() { _ = cmd.Process.Kill() }).Stop()
+		var job string
+		_, err = fmt.Fscan(stdout, &job)
+		check(t, err)
+
+		check(t, syscall.Kill(-cmd.Process.Pid, signal))
+		newShell(t).await("cat /proc/"+job+"/stat", `\) T `)
+		check(t, cmd.Process.Signal(syscall.SIGTERM))
+		if err := cmd.Wait(); fmt.Sprint(err) != "signal: terminated" {
+			t.Errorf("after %v, got %v, want the end by SIGTERM", signal, err)
+		}
+	}
 }
 
 // countWakeUps returns how often the threads of a process have gone to sleep.

@@ -24,15 +24,15 @@ func newGuard() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "guard [--grace TIME] -- COMMAND...",
 		Short: "Run a command for a program that holds the locks itself",
-		Long: `Run the command, and exit only when it and all its descendants have ended. This
-takes no lock and needs no server. It is for a program that holds the locks
-itself, such as a scheduler with an embedded engine. Otherwise use
-'lkactor run'.
+		Long: `Run the command, stop the processes that it leaves behind, and exit only when
+all have ended. This takes no lock and needs no server. It is for a program that
+holds the locks itself, such as a scheduler with an embedded engine. Otherwise
+use 'lkactor run'.
 
 On SIGTERM, guard stops the command and its descendants, parents first, and
 kills those that remain after --grace. It kills them immediately if its parent
 process ends, or if it is killed itself. Start it directly, without a shell in
-between.
+between, and in a new process group rather than a new Unix session.
 
 The exit code is that of the command. It is 130 if the command exits with 0
 after it was told to stop, because its work may be incomplete.`,

@@ -113,6 +113,11 @@ func (h *heldLocks) abandon() {
 	_ = h.group.Abandon(ctx)
 }
 
+// guardedJob returns a job that is stopped before its leases end.
+func (h *heldLocks) guardedJob(command, env []string) guard.Job {
+	return guard.Job{Args: command, Env: env, Lost: h.group.Context().Done(), TTL: h.ttl, Deadline: h.guardDeadline}
+}
+
 // guardDeadline returns the time before which the job must be dead, on the clock of guard.Now. If a
 // lease is lost or revoked, the deadline moves up so that the guard sends SIGTERM at once.
 func (h *heldLocks) guardDeadline() time.Duration {

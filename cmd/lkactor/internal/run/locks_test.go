@@ -190,7 +190,11 @@ func TestRevocationMovesTheGuardsDeadlineUpOnce(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		held := h.mustAcquire("--lock L --ttl 1h")
 		h.revoke("L", false)
-		<-held.group.Context().Done()
+		select {
+		case <-held.guardedJob(nil, nil).Lost:
+		case <-time.After(time.Minute):
+			t.Fatal("the revocation would not wake the wrapper")
+		}
 		before := guard.Now()
 		deadline := held.guardDeadline()
 		if sigterm := deadline - guard.StopTime(held.ttl); sigterm < before || sigterm > guard.Now() {

@@ -173,8 +173,7 @@ func (r *runFlags) runJob(
 			h.abandon()
 			return err
 		}
-		job := guard.Job{Args: command, Env: env, Lost: h.group.Context().Done(), TTL: r.ttl, Deadline: h.guardDeadline}
-		result, err = job.Run(ctx, signals)
+		result, err = h.guardedJob(command, env).Run(ctx, signals)
 		started = err == nil && result.StartError == ""
 		if !started {
 			h.abandon()

@@ -195,8 +195,8 @@ func (g *guard) apply(u update) {
 		g.stopAt = u.StopAt
 	}
 	// terminate lists the job's processes before it sends SIGTERM, so that it spares their cleanup.
-	leftToTerminate := u.Signal == syscall.SIGTERM && Now() >= g.stopAt
-	if u.Signal != 0 && g.exitedAt == 0 && !leftToTerminate {
+	sentByTerminate := u.Signal == syscall.SIGTERM && Now() >= g.stopAt
+	if u.Signal != 0 && g.exitedAt == 0 && !sentByTerminate {
 		delivered := u.ToGroup && g.inGroup(g.job.pid)
 		if !delivered {
 			_ = syscall.Kill(g.job.pid, u.Signal)
@@ -241,6 +241,10 @@ func (g *guard) reap() (hasChildren bool) {
 			g.result.Code = status.ExitStatus()
 		}
 	}
+	select {
+	case g.children <- syscall.SIGCHLD: // so that wait calls reap again instead of sleeping
+	default:
+	}
 	return true
 }
 
@@ -250,12 +254,16 @@ func (g *guard) enforce() {
 	now := Now()
 	termAt := g.stopAt
 	killAt := g.stopAt + g.grace
-	if g.exitedAt != 0 {
+	if g.exitedAt == 0 && now >= termAt {
+		g.result.Lost = true
+	}
+	// The caller of "lkactor guard" has chosen a grace period, which applies even if a shell that is
+	// the main process exits at SIGTERM.
+	inChosenGrace := !g.leased && now >= g.stopAt
+	if g.exitedAt != 0 && !inChosenGrace {
 		termAt = min(termAt, g.exitedAt+leftoverDelay)
 		grace := min(2*g.grace, leftoverGrace)
 		killAt = min(killAt, g.exitedAt+leftoverDelay+grace)
-	} else if now >= termAt {
-		g.result.Lost = true
 	}
 	switch {
 	case now >= killAt:

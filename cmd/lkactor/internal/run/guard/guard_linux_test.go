@@ -86,6 +86,7 @@ func TestSignalsOfTheGuard(t *testing.T) {
 	for name, test := range map[string]struct {
 		ttl, left, exitedAgo time.Duration
 		update               update
+		unleased             bool
 		leftGroup            bool // the job's processes are no longer in the caller's group
 		main, child          string
 	}{
@@ -96,6 +97,10 @@ func TestSignalsOfTheGuard(t *testing.T) {
 		"leftover with short TTL": {ttl: 3 * time.Second, exitedAgo: 2 * time.Second, main: kill, child: kill},
 		"leftover, a third left":  {left: 19 * time.Minute, exitedAgo: 1, main: term, child: term},
 		"leftover, a sixth left":  {left: 9 * time.Minute, exitedAgo: 1, main: kill, child: kill},
+
+		"leftover, no lease":       {unleased: true, exitedAgo: 6 * time.Second, main: kill, child: kill},
+		"leftover in chosen grace": {unleased: true, left: 19 * time.Minute, exitedAgo: time.Minute, main: term, child: term},
+		"leftover in a lease's":    {left: 19 * time.Minute, exitedAgo: time.Minute, main: kill, child: kill},
 
 		"signal to the wrapper":  {update: update{Signal: syscall.SIGHUP}, main: "[SIGHUP]", child: "[]"},
 		"signal after the exit":  {update: update{Signal: syscall.SIGHUP}, exitedAgo: 1, main: "[]", child: "[]"},
@@ -111,7 +116,7 @@ func TestSignalsOfTheGuard(t *testing.T) {
 			defer stopCat(main)
 			defer stopCat(child)
 			ttl := cmp.Or(test.ttl, time.Hour)
-			g := &guard{leased: true, grace: ttl / killFraction, job: &processTree{main.Process.Pid}}
+			g := &guard{leased: !test.unleased, grace: ttl / killFraction, job: &processTree{main.Process.Pid}}
 			if !test.leftGroup {
 				g.group = syscall.Getpgrp()
 			}

@@ -37,7 +37,7 @@ const (
 type Job struct {
 	Args []string // the command, which is looked up as by execvp, and its arguments
 	Env  []string // the complete environment
-	// Lost is closed when the job's locks are lost. With a lease, that only makes Run call Deadline.
+	// Lost is closed when the job's locks are lost. With a lease, Run then reads Deadline at once.
 	Lost <-chan struct{}
 
 	TTL time.Duration // of the session
@@ -56,9 +56,9 @@ func (j Job) grace() time.Duration {
 	return j.Grace
 }
 
-// stopAt returns when the job must get SIGTERM. u has the previous result, and the signal that the
-// wrapper has received since then.
-func (j Job) stopAt(u update) time.Duration {
+// stopAt returns when the job must get SIGTERM, given its previous result and the signal, if any,
+// that the wrapper has received since then.
+func (j Job) stopAt(previous time.Duration, s syscall.Signal) time.Duration {
 	if j.leased() {
 		return j.Deadline() - StopTime(j.TTL)
 	}
@@ -67,10 +67,10 @@ func (j Job) stopAt(u update) time.Duration {
 		return longAgo
 	default:
 	}
-	if u.Signal == syscall.SIGTERM {
-		return min(u.StopAt, Now())
+	if s == syscall.SIGTERM {
+		return min(previous, Now())
 	}
-	return u.StopAt
+	return previous
 }
 
 // sleepTime returns how long the wrapper may sleep if the job gets SIGTERM after untilStop.
@@ -127,6 +127,11 @@ type update struct {
 // Run returns an error only if the job never started, for example because ctx was canceled.
 func (j Job) Run(ctx context.Context, signals *Signals) (Result, error) {
 	becomeSubreaper() // in case the guard is killed
+	if !j.leased() {
+		// If a job in the background prompts on the terminal, the kernel stops its whole process group.
+		// The wrapper must keep running, because no deadline would end the job.
+		discard(syscall.SIGTTIN, syscall.SIGTTOU)
+	}
 	guard, conn, err := j.startGuard()
 	if err != nil {
 		return Result{}, fmt.Errorf("start the guard: %w", err)
@@ -199,7 +204,7 @@ func (j Job) supervise(
 	var sent update
 	next := update{StopAt: never}
 	for {
-		next.StopAt = j.stopAt(next)
+		next.StopAt = j.stopAt(next.StopAt, next.Signal)
 		untilStop := next.StopAt - Now()
 		stopping := untilStop <= 0
 		if next != sent || stopping {

@@ -30,7 +30,7 @@ func reportEnd(t *testing.T, guardEnd *os.File, result Result) {
 	const pid = 0
 	encoder := json.NewEncoder(guardEnd)
 	if err := errors.Join(encoder.Encode(pid), encoder.Encode(result)); err != nil {
-		t.Fatal(err)
+		t.Error(err)
 	}
 }
 
