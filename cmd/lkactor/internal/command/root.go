@@ -11,7 +11,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/admin"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/backup"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/demo"
@@ -19,6 +18,7 @@ import (
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/replay"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/inspect"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/intervene"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/membership"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/publish"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/run"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/serve"
@@ -110,7 +110,7 @@ func newRoot() *cobra.Command {
 	group("Inspect", inspect.NewLocks(), inspect.NewSessions(), inspect.NewWhy(), inspect.NewWatch())
 	group("Intervene", intervene.NewRevoke(), intervene.NewPool(), intervene.NewOnce(), intervene.NewLatest())
 	group("Serve", serve.NewServe())
-	group("Administer members and users", admin.NewCluster(), admin.NewKey())
+	group("Administer members and users", membership.NewCluster(), membership.NewKey())
 	group("Back up and restore", backup.NewBackup(), backup.NewRestore(), backup.NewVerify())
 	group("Investigate incidents", incident.NewCheck(), incident.NewExplain(), replay.NewCommand())
 	root.AddCommand(demo.NewCommand(), newVersion())

@@ -1,4 +1,4 @@
-package admin
+package maintenance
 
 import (
 	"context"
@@ -34,7 +34,7 @@ const (
 type leadership struct {
 	*cluster
 	view     *node.View
-	changing *semaphore.Weighted // see Admin
+	changing *semaphore.Weighted // see Service
 }
 
 // add adds a member, unless another voter has its name.

@@ -1,4 +1,4 @@
-package admin
+package maintenance
 
 import (
 	"context"
@@ -54,8 +54,8 @@ type History struct {
 // NewHistory returns a History for a member whose own files are in dir. r may be nil. mark returns
 // an event with the number and the time of the member's latest command, which is where its history
 // should end.
-func NewHistory(a *Admin, dir string, r *recorder.Recorder, mark func() (*pb.Event, error)) *History {
-	return &History{cluster: a.cluster, dir: dir, recorder: r, mark: mark, limiter: newSearchLimiter()}
+func NewHistory(s *Service, dir string, r *recorder.Recorder, mark func() (*pb.Event, error)) *History {
+	return &History{cluster: s.cluster, dir: dir, recorder: r, mark: mark, limiter: newSearchLimiter()}
 }
 
 func newSearchLimiter() *rate.Limiter {

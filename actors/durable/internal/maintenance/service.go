@@ -1,7 +1,7 @@
-// Package admin carries out what operators ask of a cluster: changes of members, transfers of
+// Package maintenance carries out what operators ask of a cluster: changes of members, transfers of
 // leadership, backups, the history and the status. A follower passes all but the last two on to the
 // leader.
-package admin
+package maintenance
 
 import (
 	"bytes"
@@ -45,7 +45,7 @@ const (
 	abortDelay = 5 * time.Second
 )
 
-// Config configures an [Admin].
+// Config configures a [Service].
 type Config struct {
 	Self    member.Member
 	Node    *node.Node
@@ -60,17 +60,17 @@ type Config struct {
 	LeaderSince func(term uint64) *timestamppb.Timestamp
 }
 
-// An Admin is safe for concurrent use.
-type Admin struct {
+// A Service carries out maintenance on one member. It is safe for concurrent use.
+type Service struct {
 	cluster   *cluster
 	changing  *semaphore.Weighted // held during a step that changes the members
 	backingUp *semaphore.Weighted // held during a backup
 	probing   *semaphore.Weighted // see maxStatusCalls
 }
 
-// New returns an Admin.
-func New(config Config) *Admin {
-	return &Admin{
+// New returns a Service.
+func New(config Config) *Service {
+	return &Service{
 		cluster:   &cluster{config},
 		changing:  semaphore.NewWeighted(1),
 		backingUp: semaphore.NewWeighted(1),
@@ -80,10 +80,10 @@ func New(config Config) *Admin {
 
 // Register makes a server accept the actions and backups that followers forward, and the requests
 // that Status sends.
-func (a *Admin) Register(server *peer.Server) {
-	server.Handle(dialBackPath, peer.KnownMembers, a.cluster.serveDialBack)
-	server.Handle(actionPath, peer.KnownMembers, a.serveAction)
-	server.Handle(backupPath, peer.KnownMembers, a.serveBackup)
+func (s *Service) Register(server *peer.Server) {
+	server.Handle(dialBackPath, peer.KnownMembers, s.cluster.serveDialBack)
+	server.Handle(actionPath, peer.KnownMembers, s.serveAction)
+	server.Handle(backupPath, peer.KnownMembers, s.serveBackup)
 }
 
 // A Kind is a kind of [Action].
@@ -111,18 +111,18 @@ type outcome struct {
 }
 
 // Do carries out an action on the leader.
-func (a *Admin) Do(ctx context.Context, action Action) error {
-	view, err := a.cluster.view()
+func (s *Service) Do(ctx context.Context, action Action) error {
+	view, err := s.cluster.view()
 	if err != nil {
 		return err
 	}
-	if view.Leader.ID == a.cluster.Self.ID {
-		return a.doHere(ctx, action)
+	if view.Leader.ID == s.cluster.Self.ID {
+		return s.doHere(ctx, action)
 	}
 
 	ctx, cancel := whileLeads(ctx, view)
 	defer cancel()
-	response, err := a.send(ctx, view.Leader, action)
+	response, err := s.send(ctx, view.Leader, action)
 	if err != nil {
 		return forwardingError(view, err)
 	}
@@ -138,21 +138,21 @@ func (a *Admin) Do(ctx context.Context, action Action) error {
 		return errors.New(result.Error)
 	}
 	if action.Kind == Transfer && action.Name != view.Leader.Name {
-		a.cluster.awaitLeader(ctx, view.Term+1) // so that this member's status shows the result
+		s.cluster.awaitLeader(ctx, view.Term+1) // so that this member's status shows the result
 	}
 	return nil
 }
 
 // send posts an action on the link to the leader, which works even if the leader accepts no new
 // connections.
-func (a *Admin) send(ctx context.Context, leader member.Member, action Action) (io.ReadCloser, error) {
+func (s *Service) send(ctx context.Context, leader member.Member, action Action) (io.ReadCloser, error) {
 	body, _ := json.Marshal(action) // it has only strings
 	removes := action.Kind == Remove || action.Kind == Replace
-	if removes && action.Name == a.cluster.Self.Name {
+	if removes && action.Name == s.cluster.Self.Name {
 		// The removal closes this member's link, and the response would be lost.
-		return a.cluster.Dialer.Post(ctx, leader, actionPath, bytes.NewReader(body))
+		return s.cluster.Dialer.Post(ctx, leader, actionPath, bytes.NewReader(body))
 	}
-	conn, err := a.cluster.Links.Conn(leader.ID)
+	conn, err := s.cluster.Links.Conn(leader.ID)
 	if err != nil {
 		return nil, &peer.RefusedError{Reason: err.Error()}
 	}
@@ -178,13 +178,13 @@ func forwardingError(view *node.View, err error) error {
 	return pb.Errorf(reason, "forwarding to the leader %q: %v", view.Leader.Name, err)
 }
 
-func (a *Admin) serveAction(w http.ResponseWriter, r *http.Request, _ peer.Sender) error {
+func (s *Service) serveAction(w http.ResponseWriter, r *http.Request, _ peer.Sender) error {
 	var action Action
 	if err := json.NewDecoder(io.LimitReader(r.Body, maxActionBytes)).Decode(&action); err != nil {
 		return fmt.Errorf("invalid action: %w", err)
 	}
 	var result outcome
-	if err := a.doHere(r.Context(), action); err != nil {
+	if err := s.doHere(r.Context(), action); err != nil {
 		detail, _ := errors.AsType[*pb.Error](err)
 		result = outcome{Error: err.Error(), Reason: detail.GetReason()}
 	}
@@ -193,16 +193,16 @@ func (a *Admin) serveAction(w http.ResponseWriter, r *http.Request, _ peer.Sende
 }
 
 // doHere carries out an action if this member is the leader. It never forwards it.
-func (a *Admin) doHere(ctx context.Context, action Action) error {
-	view, err := a.cluster.confirmLeadership(ctx)
+func (s *Service) doHere(ctx context.Context, action Action) error {
+	view, err := s.cluster.confirmLeadership(ctx)
 	if err != nil {
 		return err
 	}
-	isSelf := action.Name == a.cluster.Self.Name
+	isSelf := action.Name == s.cluster.Self.Name
 	if action.Kind == Transfer && isSelf {
 		return nil
 	}
-	if a.cluster.Dialer == nil {
+	if s.cluster.Dialer == nil {
 		return errors.New("this is a single server; restart it with Config.Cluster listing all members, " +
 			"start the others with the same list, and then add them")
 	}
@@ -210,7 +210,7 @@ func (a *Admin) doHere(ctx context.Context, action Action) error {
 		return errors.New("it is the leader; use TransferLeader first")
 	}
 
-	l := &leadership{cluster: a.cluster, view: view, changing: a.changing}
+	l := &leadership{cluster: s.cluster, view: view, changing: s.changing}
 	switch action.Kind {
 	case Add:
 		return l.add(ctx, action.Name, action.Address)
@@ -225,29 +225,29 @@ func (a *Admin) doHere(ctx context.Context, action Action) error {
 }
 
 // Resign transfers leadership to any other voter, if this member has it.
-func (a *Admin) Resign(ctx context.Context) {
-	view := a.cluster.Node.View()
-	if view.Leader.ID == a.cluster.Self.ID && a.cluster.Dialer != nil {
-		l := &leadership{cluster: a.cluster, view: view}
+func (s *Service) Resign(ctx context.Context) {
+	view := s.cluster.Node.View()
+	if view.Leader.ID == s.cluster.Self.ID && s.cluster.Dialer != nil {
+		l := &leadership{cluster: s.cluster, view: view}
 		_ = l.transfer(ctx, "") // on failure, the other members hold an election
 	}
 }
 
 // Status returns this member's view of the cluster.
-func (a *Admin) Status(ctx context.Context) (*pb.ClusterStatus, error) {
-	if err := a.probing.Acquire(ctx, 1); err != nil {
+func (s *Service) Status(ctx context.Context) (*pb.ClusterStatus, error) {
+	if err := s.probing.Acquire(ctx, 1); err != nil {
 		return nil, err
 	}
-	defer a.probing.Release(1)
-	return a.cluster.status(ctx)
+	defer s.probing.Release(1)
+	return s.cluster.status(ctx)
 }
 
 // EnableVersions runs until the node stops. Whenever this member leads, it enables newer cluster
 // versions as soon as every member supports them.
-func (a *Admin) EnableVersions() {
-	for view := range a.cluster.Node.Views() {
-		if view.Leader.ID == a.cluster.Self.ID {
-			l := &leadership{cluster: a.cluster, view: view}
+func (s *Service) EnableVersions() {
+	for view := range s.cluster.Node.Views() {
+		if view.Leader.ID == s.cluster.Self.ID {
+			l := &leadership{cluster: s.cluster, view: view}
 			l.enableVersions()
 		}
 	}
@@ -255,21 +255,21 @@ func (a *Admin) EnableVersions() {
 
 // Backup writes the leader's state to out. An error that wraps a *pb.Error with REASON_NOT_LOGGED
 // means that it has written nothing.
-func (a *Admin) Backup(ctx context.Context, out io.Writer) error {
-	view, err := a.cluster.view()
+func (s *Service) Backup(ctx context.Context, out io.Writer) error {
+	view, err := s.cluster.view()
 	if err != nil {
 		return err
 	}
-	if view.Leader.ID == a.cluster.Self.ID {
-		if _, err := a.cluster.confirmLeadership(ctx); err != nil {
+	if view.Leader.ID == s.cluster.Self.ID {
+		if _, err := s.cluster.confirmLeadership(ctx); err != nil {
 			return err
 		}
-		return a.writeBackup(ctx, out)
+		return s.writeBackup(ctx, out)
 	}
 
 	ctx, cancel := whileLeads(ctx, view)
 	defer cancel()
-	response, err := a.cluster.Dialer.Post(ctx, view.Leader, backupPath, nil)
+	response, err := s.cluster.Dialer.Post(ctx, view.Leader, backupPath, nil)
 	if err != nil {
 		return forwardingError(view, err)
 	}
@@ -278,22 +278,22 @@ func (a *Admin) Backup(ctx context.Context, out io.Writer) error {
 	return err
 }
 
-func (a *Admin) serveBackup(w http.ResponseWriter, r *http.Request, _ peer.Sender) error {
-	if _, err := a.cluster.confirmLeadership(r.Context()); err != nil {
+func (s *Service) serveBackup(w http.ResponseWriter, r *http.Request, _ peer.Sender) error {
+	if _, err := s.cluster.confirmLeadership(r.Context()); err != nil {
 		return err
 	}
-	if err := a.writeBackup(r.Context(), w); err != nil {
+	if err := s.writeBackup(r.Context(), w); err != nil {
 		panic(http.ErrAbortHandler) // a response that ended normally would pass for a whole backup
 	}
 	return nil
 }
 
-func (a *Admin) writeBackup(ctx context.Context, out io.Writer) error {
-	if err := a.backingUp.Acquire(ctx, 1); err != nil {
+func (s *Service) writeBackup(ctx context.Context, out io.Writer) error {
+	if err := s.backingUp.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	defer a.backingUp.Release(1)
-	state, err := a.cluster.Replica.Snapshot()
+	defer s.backingUp.Release(1)
+	state, err := s.cluster.Replica.Snapshot()
 	if err != nil {
 		return err
 	}
