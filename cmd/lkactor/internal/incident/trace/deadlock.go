@@ -8,8 +8,7 @@ import (
 )
 
 // deadlock fills in e for the choice of a victim: e.Text names the victim, and e.Cycle has one
-// sentence for each wait on its cycle. The event comes from a server's history if t.zone is set,
-// and otherwise from a plain log.
+// sentence for each wait on its cycle.
 func (t *tracer) deadlock(e *Event, d *lease.Deadlock) {
 	e.Kind = Deadlock
 	e.Lock = d.Lock
@@ -32,7 +31,7 @@ func (t *tracer) deadlock(e *Event, d *lease.Deadlock) {
 		blocker := "held by " + escape.Quoted(w.Blocker.Name)
 		// In a plain log, a blocker without a token is queued ahead. In a history, a missing token
 		// means that the user is not allowed to see the lock.
-		if w.Token == 0 && t.zone == nil {
+		if w.Token == 0 && !t.isHistory {
 			blocker = "queued behind " + escape.Quoted(w.Blocker.Name)
 		}
 		e.Locks = append(e.Locks, w.Lock)
@@ -42,7 +41,7 @@ func (t *tracer) deadlock(e *Event, d *lease.Deadlock) {
 		}
 		e.Cycle = append(e.Cycle, line)
 	}
-	if t.zone != nil && isCutOff(d) {
+	if t.isHistory && isCutOff(d) {
 		e.Cycle = append(e.Cycle, "the rest of the cycle was not recorded")
 	}
 }

@@ -36,7 +36,7 @@ func (t *tracer) queued(e *Event, position int) {
 		return // the request would wait even if all holders left
 	case len(l.holders) > 1:
 		e.Text += fmt.Sprintf("; held by %d clients", len(l.holders))
-		if t.zone != nil {
+		if t.isHistory {
 			e.Text += ": " + l.describeHolders()
 		}
 	case l.hasMinHold:
@@ -148,7 +148,7 @@ func (t *tracer) ended(e *Event, change *lease.Event) {
 	began := t.time(change.Since)
 	mayBeInherited := e.Kind == Withdrawn && e.Latest != 0
 	note := ""
-	if start != nil && (t.zone == nil || mayBeInherited || start.At.Instant < began.Instant) {
+	if start != nil && (!t.isHistory || mayBeInherited || start.At.Instant < began.Instant) {
 		began = start.At
 		note = start.inheritance()
 	}
