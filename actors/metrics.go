@@ -106,16 +106,6 @@ func newMetrics(meter metric.Meter) (*metrics, error) {
 	return m, nil
 }
 
-// A memberJournal is a journal that describes its member, as that of package durable does. Its
-// methods neither block nor do I/O.
-type memberJournal interface {
-	Ready() error
-	Voters() (voters, reachable int)
-	Elections() uint64
-	ReceivedSnapshots() uint64
-	DroppedHistory() uint64
-}
-
 // observe registers the metrics that are read from the sequencer, the journal and the engine's
 // client when they are collected.
 func (m *metrics) observe(handle *sequencer.Handle, journal sequencer.Journal, c *client.Client) error {
@@ -163,13 +153,17 @@ func (m *metrics) observe(handle *sequencer.Handle, journal sequencer.Journal, c
 		return err
 	}
 
-	observeMember := func(o metric.Observer, member memberJournal) {
+	observeMember := func(o metric.Observer, member sequencer.MemberJournal) {
 		o.ObserveInt64(dropped, int64(member.DroppedHistory()))
 		o.ObserveInt64(elections, int64(member.Elections()))
 		o.ObserveInt64(snapshots, int64(member.ReceivedSnapshots()))
 		if all, responding := member.Voters(); all > 0 {
 			o.ObserveInt64(voters, int64(all))
 			o.ObserveInt64(reachable, int64(responding))
+		}
+		if id := member.ClusterID(); id != "" {
+			label := attribute.String("cluster_id", id)
+			o.ObserveInt64(cluster, 1, metric.WithAttributes(label))
 		}
 	}
 	collect := func(ctx context.Context, o metric.Observer) error {
@@ -181,13 +175,9 @@ func (m *metrics) observe(handle *sequencer.Handle, journal sequencer.Journal, c
 		}
 		o.ObserveInt64(backlog, int64(c.Backlog()))
 		isReady := err == nil
-		if member, ok := journal.(memberJournal); ok {
+		if member, ok := journal.(sequencer.MemberJournal); ok {
 			isReady = isReady && member.Ready() == nil
 			observeMember(o, member)
-		}
-		if id := clusterID(journal); id != "" {
-			label := attribute.String("cluster_id", id)
-			o.ObserveInt64(cluster, 1, metric.WithAttributes(label))
 		}
 		o.ObserveInt64(ready, oneIf(isReady))
 		if err != nil {
@@ -221,14 +211,6 @@ func oneIf(condition bool) int64 {
 		return 1
 	}
 	return 0
-}
-
-// clusterID returns the ID of the journal's cluster, or "" if it has none.
-func clusterID(journal sequencer.Journal) string {
-	if member, ok := journal.(interface{ ClusterID() string }); ok {
-		return member.ClusterID()
-	}
-	return ""
 }
 
 func (m *metrics) close() {

@@ -138,8 +138,8 @@ func (a *sequencerActor) fail(err error) {
 	if a.command != nil {
 		err = fmt.Errorf("command {%.200s}: %w", a.command, err)
 	}
-	if a.entry != "" {
-		err = fmt.Errorf("%s: %w", a.entry, err)
+	if a.entry != (EntryID{}) {
+		err = &EntryError{Entry: a.entry, Err: err}
 	}
 	a.shutDown(engineFailure(err))
 }

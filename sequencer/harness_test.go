@@ -49,7 +49,7 @@ func (j *testJournal) Append(p *pb.Proposal) error {
 			return err
 		}
 	}
-	return j.replica.Apply(fmt.Sprint("entry ", p.Id), p)
+	return j.replica.Apply(EntryID{Index: p.Id}, p)
 }
 
 func (j *testJournal) Forward(calls []*Call) bool {

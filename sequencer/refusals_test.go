@@ -100,7 +100,7 @@ func TestA6_RefusalsSurviveLeaderChangeButNotSnapshot(t *testing.T) {
 		time.Sleep(time.Minute)
 		leader.call("cron acquire seq:1 lock:'L' no_wait:true")
 		for _, p := range leader.journal.drain() {
-			if err := follower.Replica().Apply("entry", p); err != nil {
+			if err := follower.Replica().Apply(EntryID{Index: 1}, p); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -103,7 +103,7 @@ func (c *cluster) commit() {
 		c.lastEntry = time.Now()
 	}
 	for _, m := range c.members {
-		err := m.replica.Apply("entry", proto.CloneOf(c.pending))
+		err := m.replica.Apply(sequencer.EntryID{Index: 1}, proto.CloneOf(c.pending))
 		wantError(c.t, err, nil)
 	}
 	c.pending = nil

@@ -101,7 +101,7 @@ func (j *slowJournal) Start(r *sequencer.Replica) error {
 
 func (j *slowJournal) Append(p *pb.Proposal) error {
 	time.Sleep(j.delay)
-	return j.replica.Apply("entry", p)
+	return j.replica.Apply(sequencer.EntryID{Index: 1}, p)
 }
 
 func (j *slowJournal) Backend() sequencer.Journal   { return j }

@@ -17,6 +17,9 @@ import (
 // They are on a separate type so that they stay out of the package's public API.
 type backend struct{ *Journal }
 
+// Without this interface, the server would offer no backups and the engine no cluster metrics.
+var _ sequencer.MemberJournal = backend{}
+
 // Backend implements actors.Journal.
 //
 // Unstable: it is exported for package actors, and any release may change it.

@@ -11,10 +11,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leasekeeper/lkactor/actors/durable/internal/apply"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/node"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/peer"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/store"
+	"github.com/leasekeeper/lkactor/sequencer"
 )
 
 // Defaults for [Config] and [Cluster].
@@ -68,11 +68,11 @@ type Skip struct {
 }
 
 // String returns the entry's name as it appears in errors, with the checksum in hexadecimal.
-func (s Skip) String() string { return apply.EntryID(s).String() }
+func (s Skip) String() string { return sequencer.EntryID(s).String() }
 
-func entryIDs(skips []Skip) (ids []apply.EntryID) {
+func entryIDs(skips []Skip) (ids []sequencer.EntryID) {
 	for _, s := range skips {
-		ids = append(ids, apply.EntryID(s))
+		ids = append(ids, sequencer.EntryID(s))
 	}
 	return ids
 }

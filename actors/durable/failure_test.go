@@ -7,7 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"regexp"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -20,13 +20,13 @@ import (
 )
 
 // failedEntry extracts the entry that an engine's error names.
-func failedEntry(t *testing.T, failure error) (s Skip) {
+func failedEntry(t *testing.T, failure error) Skip {
 	t.Helper()
-	name := regexp.MustCompile(`entry \d+ with checksum \w{8}`).FindString(failure.Error())
-	if _, err := fmt.Sscanf(name, "entry %d with checksum %x", &s.Index, &s.Checksum); err != nil {
+	entryErr, ok := errors.AsType[*sequencer.EntryError](failure)
+	if !ok || !strings.Contains(failure.Error(), entryErr.Entry.String()) {
 		t.Fatalf("the error names no entry: %v", failure)
 	}
-	return s
+	return Skip(entryErr.Entry)
 }
 
 func TestPanicStopsEngineAndNamesEntry(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/durable"
 	"github.com/leasekeeper/lkactor/actors/testutil/journaltest"
+	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -36,8 +37,8 @@ func openJournal(t *testing.T) *durable.Journal {
 func unready(journal *durable.Journal, leader fakeLeader) actors.Journal {
 	return journaltest.Wrap(struct {
 		fakeLeader
-		member
-	}{leader, journal.Backend().(member)})
+		sequencer.MemberJournal
+	}{leader, journal.Backend().(sequencer.MemberJournal)})
 }
 
 // startUnready starts a server on an unready journal, which must get no request for a lock.

@@ -52,7 +52,7 @@ type harness struct {
 // A countingJournal counts the proposals of its member.
 type countingJournal struct {
 	sequencer.Journal
-	member
+	sequencer.MemberJournal
 	appends *atomic.Int64
 }
 
@@ -97,7 +97,7 @@ func startOn(t testing.TB, l net.Listener, config Config) *harness {
 // startMember is like startOn, but gives the engine a journal.
 func startMember(t testing.TB, l net.Listener, config Config, journal actors.Journal) *harness {
 	t.Helper()
-	counting := countingJournal{journal.Backend(), journal.Backend().(member), new(atomic.Int64)}
+	counting := countingJournal{journal.Backend(), journal.Backend().(sequencer.MemberJournal), new(atomic.Int64)}
 	h := startWith(t, l, config, actors.Config{Journal: journaltest.Wrap(counting)})
 	h.commits = counting.appends
 	return h

@@ -10,7 +10,6 @@ package server
 import (
 	"cmp"
 	"context"
-	"io"
 	"log"
 	"log/slog"
 	"net"
@@ -93,7 +92,7 @@ type Config struct {
 // A Server serves one engine. Its methods are safe for concurrent use.
 type Server struct {
 	engine *sequencer.Handle
-	member member // nil for an in-memory engine
+	member sequencer.MemberJournal // nil for an in-memory engine
 	config Config
 	http   *http.Server
 
@@ -106,20 +105,6 @@ type Server struct {
 	stop     context.CancelFunc
 }
 
-// A member is the journal of a durable engine. Package durable documents the methods.
-type member interface {
-	Ready() error
-	Status(context.Context) (*pb.ClusterStatus, error)
-	Backup(context.Context, io.Writer) error
-	AddMember(ctx context.Context, name, address string) error
-	ReplaceMember(ctx context.Context, name, address string) error
-	RemoveMember(ctx context.Context, name string) error
-	TransferLeader(ctx context.Context, name string) error
-	Member() string
-	Leader() string
-	ReadHistory(context.Context, *pb.ReadHistoryRequest, *access.User, func(*pb.ReadHistoryResponse) error) error
-}
-
 // New returns a server for engine. If the engine has a journal, the server also offers backups and
 // cluster actions, and the journal decides its readiness. The caller remains responsible for
 // stopping the engine. New panics if engine is nil.
@@ -129,7 +114,7 @@ func New(engine *actors.Engine, config Config) *Server {
 	}
 	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
 	s := &Server{engine: engine.Transport(), config: config}
-	s.member, _ = s.engine.Journal().(member)
+	s.member, _ = s.engine.Journal().(sequencer.MemberJournal)
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.conns = newConns()
 	s.warnings = throttle.Logger(config.Logger,

@@ -176,7 +176,7 @@ func (j *journal) Append(p *pb.Proposal) error {
 		j.lastTime = time.Duration(cmd.Time)
 	}
 	j.mu.Unlock()
-	return j.replica.Apply(fmt.Sprint("proposal ", p.Id), p)
+	return j.replica.Apply(sequencer.EntryID{Index: p.Id}, p)
 }
 
 func (j *journal) Forward([]*sequencer.Call) bool { return false }

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/leasekeeper/lkactor/actors/durable/internal/store"
+	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -69,6 +70,14 @@ func TestInvalidEntriesAreRefused(t *testing.T) {
 }
 
 // The next leader may have put another entry in the place of this member's.
+func TestPanicInAnOfflineReplayIsAPanicError(t *testing.T) {
+	var missing *machine.Machine
+	err := replayEntry(missing, proposalEntry(t, 1, 2, &pb.Proposal{Term: 1}))
+	if !errors.As(err, new(*sequencer.PanicError)) {
+		t.Errorf("got %v, want a PanicError", err)
+	}
+}
+
 func TestOwnProposalStandsOnlyForTheSameBytes(t *testing.T) {
 	a := New(Config{})
 	_, err := a.Encode(&pb.Proposal{Term: 3, Commands: []*pb.Command{floorCommand(1)}})
@@ -81,19 +90,19 @@ func TestOwnProposalStandsOnlyForTheSameBytes(t *testing.T) {
 }
 
 func TestMembersCompareTheSetsOfSkippedEntries(t *testing.T) {
-	first := EntryID{Index: 5, Checksum: 9}
-	second := EntryID{Index: 7, Checksum: 1}
-	leader := New(Config{Skip: []EntryID{first, second}})
+	first := sequencer.EntryID{Index: 5, Checksum: 9}
+	second := sequencer.EntryID{Index: 7, Checksum: 1}
+	leader := New(Config{Skip: []sequencer.EntryID{first, second}})
 	start := &raftpb.Entry{Term: new(uint64(3)), Index: new(uint64(10)), Data: leader.TermStart(3)}
 	for _, test := range []struct {
-		skip, skipped []EntryID
+		skip, skipped []sequencer.EntryID
 		agrees        bool
 	}{
-		{[]EntryID{second, first}, nil, true},
-		{[]EntryID{first, second}, []EntryID{first}, true},
-		{[]EntryID{first}, []EntryID{second}, true},
-		{[]EntryID{first}, nil, false},
-		{[]EntryID{first, {Index: 7, Checksum: 2}}, nil, false},
+		{[]sequencer.EntryID{second, first}, nil, true},
+		{[]sequencer.EntryID{first, second}, []sequencer.EntryID{first}, true},
+		{[]sequencer.EntryID{first}, []sequencer.EntryID{second}, true},
+		{[]sequencer.EntryID{first}, nil, false},
+		{[]sequencer.EntryID{first, {Index: 7, Checksum: 2}}, nil, false},
 	} {
 		follower := New(Config{Skip: test.skip})
 		follower.skipped = test.skipped

@@ -3,16 +3,18 @@ package apply
 import (
 	"fmt"
 	"io"
+	"runtime/debug"
 
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/leasekeeper/lkactor/actors/durable/internal/store"
+	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 )
 
 // Replay returns the state after all entries of a stopped member, except those in skip. It needs
 // neither Raft nor a running engine, so a data directory can be verified or backed up offline.
-func Replay(c *store.Contents, skip []EntryID) (*machine.Machine, error) {
+func Replay(c *store.Contents, skip []sequencer.EntryID) (*machine.Machine, error) {
 	state := machine.NewLive()
 	if c.Snapshot.Index > 0 {
 		err := c.Snapshot.ReadState(func(in io.Reader) (err error) {
@@ -33,7 +35,7 @@ func Replay(c *store.Contents, skip []EntryID) (*machine.Machine, error) {
 			err = replayEntry(state, e)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("%v: %w", id, err)
+			return nil, &sequencer.EntryError{Entry: id, Err: err}
 		}
 	}
 	return state, nil
@@ -43,7 +45,7 @@ func Replay(c *store.Contents, skip []EntryID) (*machine.Machine, error) {
 func replayEntry(state *machine.Machine, e *raftpb.Entry) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("panic: %v", p)
+			err = &sequencer.PanicError{Value: p, Stack: debug.Stack()}
 		}
 	}()
 

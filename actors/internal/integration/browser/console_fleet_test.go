@@ -45,9 +45,11 @@ func (p *past) Start(r *sequencer.Replica) error {
 	return err
 }
 
-func (p *past) Append(proposal *pb.Proposal) error { return p.replica.Apply("entry", proposal) }
-func (p *past) Forward([]*sequencer.Call) bool     { return false }
-func (p *past) Stop()                              {}
+func (p *past) Append(proposal *pb.Proposal) error {
+	return p.replica.Apply(sequencer.EntryID{Index: 1}, proposal)
+}
+func (p *past) Forward([]*sequencer.Call) bool { return false }
+func (p *past) Stop()                          {}
 
 func (p *past) serve(t *testing.T, config server.Config) *consoleServer {
 	epoch := time.Now().Add(-pastLength)

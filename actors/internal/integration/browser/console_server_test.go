@@ -24,6 +24,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/durable"
 	"github.com/leasekeeper/lkactor/actors/server"
+	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -60,13 +61,9 @@ func startServer(t *testing.T, journal actors.Journal, config server.Config) *co
 	return s
 }
 
-// A member is the server's view of a journal.
-type member interface {
-	Member() string
-	Leader() string
+func (s *consoleServer) member() sequencer.MemberJournal {
+	return s.journal.Backend().(sequencer.MemberJournal)
 }
-
-func (s *consoleServer) member() member { return s.journal.Backend().(member) }
 
 func (s *consoleServer) stop() {
 	_ = s.server.Close()

@@ -93,8 +93,8 @@ func connectError(err error, endpoints []string) error {
 	// The transport reports each address's failure only as text. Windows says "actively refused it".
 	refused := errors.Is(err, context.DeadlineExceeded) && strings.Contains(err.Error(), " refused")
 	if refused && isDefault(endpoints) {
-		return Exitf(ExitUnavailable, "the lock service is unavailable: %w\n"+
-			"Start a server with 'lkactor serve', or set --server or LKACTOR_SERVER to the address of yours.", err)
+		return unavailableError(err,
+			"Start a server with 'lkactor serve', or set --server or LKACTOR_SERVER to the address of yours.")
 	}
 	return ServiceError(err)
 }

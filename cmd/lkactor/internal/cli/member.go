@@ -4,12 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"regexp"
 	"strings"
 
 	"github.com/spf13/pflag"
 
 	"github.com/leasekeeper/lkactor/actors/durable"
+	"github.com/leasekeeper/lkactor/sequencer"
 )
 
 // This file has the flags and errors that serve shares with the commands that work on its data
@@ -85,10 +85,10 @@ func JournalError(err error) error {
 	if err == nil {
 		return nil
 	}
-	entry := regexp.MustCompile(`entry (\d+) with checksum (\w{8}):.*panic`).FindStringSubmatch(err.Error())
-	if entry != nil {
-		err = fmt.Errorf("%w\nIf this entry fails on every member, restart all of them with --skip-entry %s:%s",
-			err, entry[1], entry[2])
+	failure, ok := errors.AsType[*sequencer.EntryError](err)
+	if ok && errors.As(failure, new(*sequencer.PanicError)) {
+		skip := &SkipList{durable.Skip(failure.Entry)}
+		err = fmt.Errorf("%w\nIf this entry fails on every member, restart all of them with --skip-entry %v", err, skip)
 	}
 	return WithFlagNames(err)
 }

@@ -41,6 +41,8 @@ func ClientCommand(cmd *cobra.Command, run func(context.Context, *client.Client,
 func ServiceError(err error) error {
 	rejection, rejected := errors.AsType[*pb.Error](err)
 	switch {
+	case errors.As(err, new(flagNamesError)): // it already has its advice
+		return err
 	case rejection.GetReason() == pb.Reason_REASON_UNAUTHENTICATED:
 		return authenticationError(err)
 	case errors.Is(err, client.ErrPermissionDenied):
@@ -57,7 +59,7 @@ func ServiceError(err error) error {
 		return Exitf(ExitUnavailable, "%w\nTry again later, or raise --connect-timeout. The members need more CPU.", rejection)
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, client.ErrOutcomeUnknown),
 		rejected && rejection.Reason == pb.Reason_REASON_UNSPECIFIED:
-		return unavailableError(WithFlagNames(err))
+		return unavailableError(err, unavailableHint(err))
 	}
 	return err
 }
@@ -66,16 +68,20 @@ func authenticationError(err error) error {
 	return Exitf(ExitForbidden, "authentication failed: %w\nCheck --server, --api-key-file, --ca and --cert.", err)
 }
 
-func unavailableError(err error) error {
-	hint := "Check --server and --ca, and that 'lkactor serve' is running on a majority of the members."
+func unavailableError(err error, hint string) error {
+	return Exitf(ExitUnavailable, "the lock service is unavailable: %w\n%s", WithFlagNames(err), hint)
+}
+
+// unavailableHint reads the text of err, because the cause may have crossed the network.
+func unavailableHint(err error) string {
 	switch text := err.Error(); {
 	case strings.Contains(text, " via proxy "):
-		hint = "Check HTTPS_PROXY and NO_PROXY, and that the proxy can connect to the members."
+		return "Check HTTPS_PROXY and NO_PROXY, and that the proxy can connect to the members."
 	case IsDNSFailure(text):
-		hint = "Check the spelling of that name in --server or the member list, the name servers, " +
+		return "Check the spelling of that name in --server or the member list, the name servers, " +
 			"and that a majority of the members is running."
 	}
-	return Exitf(ExitUnavailable, "the lock service is unavailable: %w\n%s", err, hint)
+	return "Check --server and --ca, and that 'lkactor serve' is running on a majority of the members."
 }
 
 // IsDNSFailure reports whether an error message says that a lookup was slow or has failed.
@@ -92,9 +98,16 @@ func IsLoopback(flag, address string) (bool, error) {
 	return host == "localhost" || net.ParseIP(host).IsLoopback(), nil
 }
 
-// WithFlagNames rewrites an error from package durable to name flags instead of Go identifiers.
-func WithFlagNames(err error) error {
-	return errors.New(strings.NewReplacer(
+// WithFlagNames wraps an error from package durable, so that its text names flags instead of Go
+// identifiers.
+func WithFlagNames(err error) error { return flagNamesError{err} }
+
+type flagNamesError struct{ err error }
+
+func (e flagNamesError) Unwrap() error { return e.err }
+
+func (e flagNamesError) Error() string {
+	return strings.NewReplacer(
 		"durable: ", "",
 		"Config.Member", "--id",
 		"Config.Cluster", "--cluster",
@@ -102,11 +115,12 @@ func WithFlagNames(err error) error {
 		"Cluster.Listen", "--cluster-listen",
 		"Cluster.Timeout", "--election-timeout",
 		"Cluster.Members", "--cluster",
+		"Cluster.TLS.RootCAs", "--cluster-ca",
 		"Cluster.TLS", "--cluster-ca, --cluster-cert and --cluster-key",
 		" (AddMember)", "",
 		" (ReplaceMember)", "",
 		"AddMember", "'lkactor cluster add'",
 		"ReplaceMember", "'lkactor cluster replace'",
 		"TransferLeader", "'lkactor cluster transfer-leader'",
-	).Replace(err.Error()))
+	).Replace(e.err.Error())
 }
