@@ -258,8 +258,8 @@ func (g *guard) enforce() {
 		g.result.Lost = true
 	}
 	// The caller of "lkactor guard" has chosen a grace period, which applies even if a shell that is
-	// the main process exits at SIGTERM.
-	inChosenGrace := !g.leased && now >= g.stopAt
+	// the main process exits at SIGTERM. It does not prolong the life of earlier leftovers.
+	inChosenGrace := !g.leased && g.stopAt <= g.exitedAt+leftoverDelay
 	if g.exitedAt != 0 && !inChosenGrace {
 		termAt = min(termAt, g.exitedAt+leftoverDelay)
 		grace := min(2*g.grace, leftoverGrace)

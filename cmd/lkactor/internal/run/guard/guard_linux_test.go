@@ -99,8 +99,9 @@ func TestSignalsOfTheGuard(t *testing.T) {
 		"leftover, a sixth left":  {left: 9 * time.Minute, exitedAgo: 1, main: kill, child: kill},
 
 		"leftover, no lease":       {unleased: true, exitedAgo: 6 * time.Second, main: kill, child: kill},
-		"leftover in chosen grace": {unleased: true, left: 19 * time.Minute, exitedAgo: time.Minute, main: term, child: term},
-		"leftover in a lease's":    {left: 19 * time.Minute, exitedAgo: time.Minute, main: kill, child: kill},
+		"leftover in chosen grace": {unleased: true, left: 19 * time.Minute, exitedAgo: 30 * time.Second, main: term, child: term},
+		"leftover, then SIGTERM":   {unleased: true, left: 19 * time.Minute, exitedAgo: 2 * time.Minute, main: kill, child: kill},
+		"leftover under a lease":   {left: 19 * time.Minute, exitedAgo: time.Minute, main: kill, child: kill},
 
 		"signal to the wrapper":  {update: update{Signal: syscall.SIGHUP}, main: "[SIGHUP]", child: "[]"},
 		"signal after the exit":  {update: update{Signal: syscall.SIGHUP}, exitedAgo: 1, main: "[]", child: "[]"},
