@@ -223,6 +223,9 @@ func (f *explainFlags) printConclusion(
 		if summary.HasGaps() {
 			finding += " outside the gaps"
 		}
+		if log.HasInvalid { // their locks and times are unreliable, so the selection may have missed them
+			finding = "The selection shows no problems, but the log has invalid operations"
+		}
 		text = f.qualify(log, finding, "") + pauses
 	}
 	for _, loss := range losses {

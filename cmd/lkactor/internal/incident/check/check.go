@@ -103,8 +103,15 @@ func Run(ctx context.Context, log, results *trace.Log) (*Report, error) {
 
 func (c *comparison) compare(op *plain.Operation, recorded string, line Line) {
 	result := c.plain.Do(op)
+	expected := string(oplog.AppendResult(nil, &result))
 	if op.Kind == plain.Invalid {
-		// An invalid operation affects no lock or client.
+		// By the rules, an invalid operation affects no lock or client. It may have done so in a
+		// service that accepted it.
+		if recorded != "" && !isSameResult(expected, recorded) {
+			c.diverged["lock "+op.Lock] = true
+			c.diverged["store "+op.Lock] = true
+			c.diverged["client "+op.Client] = true
+		}
 		op.Lock = ""
 		op.Client = ""
 	}
@@ -118,8 +125,7 @@ func (c *comparison) compare(op *plain.Operation, recorded string, line Line) {
 			`"result": ...}, or pass the results with --expect FILE.`, line)
 		return
 	}
-	expected := string(oplog.AppendResult(nil, &result))
-	if expected == recorded || reflect.DeepEqual(decode(expected), decode(recorded)) {
+	if isSameResult(expected, recorded) {
 		return
 	}
 
@@ -150,6 +156,8 @@ func (c *comparison) compare(op *plain.Operation, recorded string, line Line) {
 	c.report.add(true, f)
 }
 
+func isSameResult(a, b string) bool { return a == b || reflect.DeepEqual(decode(a), decode(b)) }
+
 // diagnose names the rule that a wrong result most likely breaks.
 func (c *comparison) diagnose(op *plain.Operation, want, got result) Finding {
 	fault := func(kind Kind, rule, message string) Finding {
@@ -163,8 +171,9 @@ func (c *comparison) diagnose(op *plain.Operation, want, got result) Finding {
 	end := c.plain.LastEnd(op.Lock, op.Client)
 	expired := end != nil && end.Kind == trace.Expired
 	grant := c.plain.Grant(op.Lock, want.client)
+	failed := strings.HasPrefix(want.outcome, "error: ") // InvalidReason requires that
 	switch {
-	case strings.HasPrefix(want.outcome, "error: ") && trace.InvalidReason(op) != "":
+	case failed && trace.InvalidReason(op) != "":
 		return fault(WrongResult, "", "The operation is invalid: "+trace.InvalidReason(op)+".")
 	case want.outcome == stale && got.outcome == "ok":
 		return fault(StaleWrite, "F1", "A late write was accepted after a write with a higher token.")

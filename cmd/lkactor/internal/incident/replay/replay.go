@@ -174,8 +174,9 @@ func (r *replayFlags) replayPlain(cmd *cobra.Command, in *cli.Input, system *act
 		abortErr := out.Abort()
 		return errors.Join(err, abortErr)
 	case written > 0 && !anyValid:
-		cli.PrintLine(cmd.ErrOrStderr(), fmt.Sprintf("lkactor: %s, read as %v, has no operations; "+
-			"check --format, or use 'lkactor check' for a log with recorded results", in.Name, format))
+		defer cli.PrintLine(cmd.ErrOrStderr(), fmt.Sprintf("lkactor: %s, read as %v, has no operations; "+
+			"check --format and that the timestamps are integers, or use 'lkactor check' for a log with "+
+			"recorded results", in.Name, format))
 	}
 	return out.Close()
 }
