@@ -13,10 +13,10 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -285,8 +285,15 @@ func TestAcquireFailsIfItCannotRaiseTheTTL(t *testing.T) {
 func TestAcquireFailsIfItsLeaseExpiresWhileItRaisesTheTTL(t *testing.T) {
 	sh, server := newServer(t)
 	var raising atomic.Bool
-	// The service raises the TTL, but its response is late, and no later keepalive reaches it.
+	expired := make(chan struct{})
+	markExpired := sync.OnceFunc(func() { close(expired) })
+	// The service raises the TTL, but no later keepalive reaches it. Its response arrives only when
+	// acquire has given the lease up and tries to release it.
 	proxy := intercept(t, server, func(w http.ResponseWriter, r *http.Request, body []byte) bool {
+		if r.URL.Path == pbconnect.LockServiceReleaseProcedure {
+			markExpired()
+			return true
+		}
 		if !raisesTTL(r, body) {
 			if raising.Load() {
 				w.WriteHeader(http.StatusBadGateway)
@@ -297,7 +304,11 @@ func TestAcquireFailsIfItsLeaseExpiresWhileItRaisesTheTTL(t *testing.T) {
 		raising.Store(true)
 		response := httptest.NewRecorder()
 		forwardTo(server).ServeHTTP(response, r)
-		time.Sleep(1200 * time.Millisecond) // more than the TTL, but too little for a retry
+		select {
+		case <-expired:
+		case <-r.Context().Done():
+			return false
+		}
 		raising.Store(false)
 		maps.Copy(w.Header(), response.Header())
 		w.WriteHeader(response.Code)

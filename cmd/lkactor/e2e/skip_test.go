@@ -15,10 +15,10 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
 
 // awaitWaiters waits until the lock "a" has n waiters.
@@ -87,17 +87,36 @@ func TestNewestOfSimultaneousJobsRunsLast(t *testing.T) {
 	}
 }
 
+// stallFromRecord is like stall, for the request that records a job's success and all later ones.
+func stallFromRecord(sh *shell, server string) (reached, resume func()) {
+	var recording atomic.Bool
+	return stall(sh, server, func(r *http.Request, _ []byte) bool {
+		if r.URL.Path == pbconnect.LockServiceMarkDoneProcedure {
+			recording.Store(true)
+		}
+		return recording.Load()
+	})
+}
+
 func TestRunSucceedsIfLeaseExpiresWhileItRecords(t *testing.T) {
-	t.Parallel()
-	sh := newShell(t)
-	server, _ := sh.serve("--memory")
-	job := sh.holder("--lock a --once v --ttl 6s")
-	server.signal(syscall.SIGSTOP)
-	job.stdin.Close()
-	time.Sleep(7 * time.Second) // longer than the TTL
-	server.signal(syscall.SIGCONT)
+	sh, server := newServer(t)
+	reached, resume := stallFromRecord(sh, server)
+	job := sh.start("lkactor run --lock a --once v --ttl 6s -- true")
+	reached()
+	sh.await("lkactor locks --server "+server, "^No locks")
+	resume()
 	job.exits(0, "")
 	sh.run("lkactor once list a", 0, "^v\n$")
+}
+
+func TestSuccessIsNotRecordedAfterALaterHolderHasUsedTheStore(t *testing.T) {
+	sh, server := newServer(t)
+	reached, resume := stallFromRecord(sh, server)
+	job := sh.start("lkactor run --lock a --once friday --ttl 1m -- true")
+	reached()
+	sh.run("export LKACTOR_SERVER="+server+"; lkactor revoke --force --token 1 a; lkactor once clear a", 0, "")
+	resume()
+	job.exits(79, `the work succeeded, but "friday" could not be recorded, so it may be repeated`)
 }
 
 func TestJobThatOutlivesFrozenRunIsNotRecorded(t *testing.T) {
