@@ -103,15 +103,9 @@ func Run(ctx context.Context, log, results *trace.Log) (*Report, error) {
 
 func (c *comparison) compare(op *plain.Operation, recorded string, line Line) {
 	result := c.plain.Do(op)
-	expected := string(oplog.AppendResult(nil, &result))
 	if op.Kind == plain.Invalid {
-		// By the rules, an invalid operation affects no lock or client. It may have done so in a
-		// service that accepted it.
-		if recorded != "" && !isSameResult(expected, recorded) {
-			c.diverged["lock "+op.Lock] = true
-			c.diverged["store "+op.Lock] = true
-			c.diverged["client "+op.Client] = true
-		}
+		c.noteIfAccepted(op, recorded)
+		// By the rules, an invalid operation affects no lock or client.
 		op.Lock = ""
 		op.Client = ""
 	}
@@ -125,7 +119,8 @@ func (c *comparison) compare(op *plain.Operation, recorded string, line Line) {
 			`"result": ...}, or pass the results with --expect FILE.`, line)
 		return
 	}
-	if isSameResult(expected, recorded) {
+	expected := string(oplog.AppendResult(nil, &result))
+	if expected == recorded || reflect.DeepEqual(decode(expected), decode(recorded)) {
 		return
 	}
 
@@ -156,7 +151,18 @@ func (c *comparison) compare(op *plain.Operation, recorded string, line Line) {
 	c.report.add(true, f)
 }
 
-func isSameResult(a, b string) bool { return a == b || reflect.DeepEqual(decode(a), decode(b)) }
+// noteIfAccepted records that the state has diverged if the service accepted op, which is invalid.
+func (c *comparison) noteIfAccepted(op *plain.Operation, recorded string) {
+	if recorded == "" || parseResult(recorded, "").failed() {
+		return
+	}
+	if op.Client == "" { // the operations of the store name no client
+		c.diverged["store "+op.Lock] = true
+		return
+	}
+	c.diverged["lock "+op.Lock] = true
+	c.diverged["client "+op.Client] = true
+}
 
 // diagnose names the rule that a wrong result most likely breaks.
 func (c *comparison) diagnose(op *plain.Operation, want, got result) Finding {
@@ -171,9 +177,8 @@ func (c *comparison) diagnose(op *plain.Operation, want, got result) Finding {
 	end := c.plain.LastEnd(op.Lock, op.Client)
 	expired := end != nil && end.Kind == trace.Expired
 	grant := c.plain.Grant(op.Lock, want.client)
-	failed := strings.HasPrefix(want.outcome, "error: ") // InvalidReason requires that
 	switch {
-	case failed && trace.InvalidReason(op) != "":
+	case want.failed() && trace.InvalidReason(op) != "":
 		return fault(WrongResult, "", "The operation is invalid: "+trace.InvalidReason(op)+".")
 	case want.outcome == stale && got.outcome == "ok":
 		return fault(StaleWrite, "F1", "A late write was accepted after a write with a higher token.")
@@ -222,6 +227,8 @@ type result struct {
 	expires float64
 	victims []any
 }
+
+func (r result) failed() bool { return strings.HasPrefix(r.outcome, "error") }
 
 func parseResult(text, client string) result {
 	var value any

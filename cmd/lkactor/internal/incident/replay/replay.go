@@ -174,6 +174,7 @@ func (r *replayFlags) replayPlain(cmd *cobra.Command, in *cli.Input, system *act
 		abortErr := out.Abort()
 		return errors.Join(err, abortErr)
 	case written > 0 && !anyValid:
+		// This is deferred so that it follows the end of the last result.
 		defer cli.PrintLine(cmd.ErrOrStderr(), fmt.Sprintf("lkactor: %s, read as %v, has no operations; "+
 			"check --format and that the timestamps are integers, or use 'lkactor check' for a log with "+
 			"recorded results", in.Name, format))
