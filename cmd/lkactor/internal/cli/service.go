@@ -37,11 +37,11 @@ func ClientCommand(cmd *cobra.Command, run func(context.Context, *client.Client,
 }
 
 // ServiceError adds an exit code and advice to an error from the client. It returns any other
-// error, including nil, unchanged.
+// error unchanged, including nil and its own results.
 func ServiceError(err error) error {
 	rejection, rejected := errors.AsType[*pb.Error](err)
 	switch {
-	case errors.As(err, new(flagNamesError)): // it already has its advice
+	case errors.As(err, new(flagNamesError)): // a result of the cases below, which would repeat their advice
 		return err
 	case rejection.GetReason() == pb.Reason_REASON_UNAUTHENTICATED:
 		return authenticationError(err)

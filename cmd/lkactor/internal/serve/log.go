@@ -34,10 +34,11 @@ type serverLog struct {
 func newServerLog(out io.Writer, json bool, level slog.Level) *serverLog {
 	l := &serverLog{json: json, lines: make(chan []byte, maxQueuedLines), done: make(chan struct{})}
 	newLogger := func(w io.Writer) *slog.Logger {
+		options := &slog.HandlerOptions{Level: level, ReplaceAttr: nameFlags}
 		if json {
-			return slog.New(slog.NewJSONHandler(w, &slog.HandlerOptions{Level: level}))
+			return slog.New(slog.NewJSONHandler(w, options))
 		}
-		return slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: level}))
+		return slog.New(slog.NewTextHandler(w, options))
 	}
 	l.Logger = newLogger(l)
 	go l.writeLines(out, newLogger(out))
@@ -100,4 +101,12 @@ func (l *serverLog) close(err error) {
 	case <-l.done:
 	case <-timeout:
 	}
+}
+
+// nameFlags makes the errors in the log name flags instead of Go identifiers.
+func nameFlags(_ []string, attr slog.Attr) slog.Attr {
+	if err, ok := attr.Value.Any().(error); ok {
+		return slog.Any(attr.Key, cli.WithFlagNames(err))
+	}
+	return attr
 }
