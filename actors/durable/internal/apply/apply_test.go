@@ -69,7 +69,6 @@ func TestInvalidEntriesAreRefused(t *testing.T) {
 	}
 }
 
-// The next leader may have put another entry in the place of this member's.
 func TestPanicInAnOfflineReplayIsAPanicError(t *testing.T) {
 	var missing *machine.Machine
 	err := replayEntry(missing, proposalEntry(t, 1, 2, &pb.Proposal{Term: 1}))
@@ -78,6 +77,7 @@ func TestPanicInAnOfflineReplayIsAPanicError(t *testing.T) {
 	}
 }
 
+// The next leader may have put another entry in the place of this member's.
 func TestOwnProposalStandsOnlyForTheSameBytes(t *testing.T) {
 	a := New(Config{})
 	_, err := a.Encode(&pb.Proposal{Term: 3, Commands: []*pb.Command{floorCommand(1)}})

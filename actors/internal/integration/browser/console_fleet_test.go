@@ -40,7 +40,7 @@ type outage struct{ fromAgo, toAgo int }
 func (p *past) Start(r *sequencer.Replica) error {
 	p.replica = r
 	// A snapshot would not do, because problems and timelines come from the events.
-	err := r.Apply("the past", &pb.Proposal{Commands: p.commands})
+	err := r.Apply(sequencer.EntryID{Index: 1}, &pb.Proposal{Commands: p.commands})
 	r.Lead(sequencer.Term{Number: 1, Since: time.Now()})
 	return err
 }

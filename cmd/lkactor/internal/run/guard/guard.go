@@ -258,7 +258,8 @@ func (g *guard) enforce() {
 		g.result.Lost = true
 	}
 	// The caller of "lkactor guard" has chosen a grace period, which applies even if a shell that is
-	// the main process exits at SIGTERM. It does not prolong the life of earlier leftovers.
+	// the main process exits at SIGTERM. A signal to the whole group can end that shell before the
+	// wrapper has reported the signal, so an exit shortly before the stop counts too.
 	inChosenGrace := !g.leased && g.stopAt <= g.exitedAt+leftoverDelay
 	if g.exitedAt != 0 && !inChosenGrace {
 		termAt = min(termAt, g.exitedAt+leftoverDelay)

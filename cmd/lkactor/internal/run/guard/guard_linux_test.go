@@ -100,8 +100,11 @@ func TestSignalsOfTheGuard(t *testing.T) {
 
 		"leftover, no lease":       {unleased: true, exitedAgo: 6 * time.Second, main: kill, child: kill},
 		"leftover in chosen grace": {unleased: true, left: 19 * time.Minute, exitedAgo: 30 * time.Second, main: term, child: term},
-		"leftover, then SIGTERM":   {unleased: true, left: 19 * time.Minute, exitedAgo: 2 * time.Minute, main: kill, child: kill},
-		"leftover under a lease":   {left: 19 * time.Minute, exitedAgo: time.Minute, main: kill, child: kill},
+		"exit just before the stop": {
+			unleased: true, left: 19 * time.Minute, exitedAgo: time.Minute + time.Second/10, main: term, child: term,
+		},
+		"leftover, then SIGTERM": {unleased: true, left: 19 * time.Minute, exitedAgo: 2 * time.Minute, main: kill, child: kill},
+		"leftover under a lease": {left: 19 * time.Minute, exitedAgo: time.Minute, main: kill, child: kill},
 
 		"signal to the wrapper":  {update: update{Signal: syscall.SIGHUP}, main: "[SIGHUP]", child: "[]"},
 		"signal after the exit":  {update: update{Signal: syscall.SIGHUP}, exitedAgo: 1, main: "[]", child: "[]"},
