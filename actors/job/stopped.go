@@ -35,8 +35,8 @@ func silenceOnceStopped(props *actor.Props) {
 	props.Configure(actor.WithContextDecorator(decorate), actor.WithSpawnMiddleware(inherit))
 }
 
-// A silencingContext is the context of one actor of a task. Future is a type parameter because it is
-// a pointer in some supported versions of Proto.Actor, and an interface in others.
+// A silencingContext is the context of one actor of a task. Future is a type parameter because it
+// is a pointer in some supported versions of Proto.Actor, and an interface in others.
 type silencingContext[Future any] struct {
 	actor.Context
 	reenterAfter func(Future, func(any, error)) // the method of Context
@@ -70,9 +70,9 @@ func (c *silencingContext[Future]) ReenterAfter(future Future, continuation func
 	})
 }
 
-// Forward ignores the messages that concern only this actor. Proto.Actor refuses to forward a system
-// message, but fails to recognize one in a decorated context. A forwarded Stopping or Stopped would
-// silence an actor that is still running.
+// Forward ignores the messages that concern only this actor. Proto.Actor refuses to forward a
+// system message, but fails to recognize one in a decorated context. A forwarded Stopping or
+// Stopped would silence an actor that is still running.
 func (c *silencingContext[Future]) Forward(to *actor.PID) {
 	switch c.Message().(type) {
 	case actor.SystemMessage, *actor.Stopping, *actor.Stopped:

@@ -47,7 +47,8 @@ func TestZoneNeedsNoZoneFiles(t *testing.T) {
 	sh.run("unshare -rm sh -e explain", 0, `2026-03-01T04:00:01.000\+01:00`)
 }
 
-// A browser hashes a script after it has turned CRLF into LF, so it would refuse that of a timeline.
+// A browser hashes a script after it has turned CRLF into LF, so it would refuse that of a
+// timeline.
 func TestCheckoutOnWindowsKeepsLineEndings(t *testing.T) {
 	t.Parallel()
 	repo, err := filepath.Abs("../../..")

@@ -51,8 +51,8 @@ func (p *Plain) Do(op *plain.Operation) (result plain.Result) {
 	return result
 }
 
-// Invalid returns a phrase about the invalid operations so far, such as "2 invalid operations, which
-// the rules reject; the first is #7: REASON", or "" if there were none.
+// Invalid returns a phrase about the invalid operations so far, such as "2 invalid operations,
+// which the rules reject; the first is #7: REASON", or "" if there were none.
 func (p *Plain) Invalid() string {
 	if p.invalid == 0 {
 		return ""

@@ -118,7 +118,8 @@ func (t *processTree) stopped(s syscall.Signal) {
 	t.needsTerminal = s == syscall.SIGTTIN || s == syscall.SIGTTOU
 }
 
-// awaitsTerminal reports whether the job is stopped until the shell's "fg", which only poll notices.
+// awaitsTerminal reports whether the job is stopped until the shell's "fg", which only poll
+// notices.
 func (t *processTree) awaitsTerminal() bool { return t.needsTerminal }
 
 // maxListTime limits how long listing a job's processes may delay its SIGTERM.

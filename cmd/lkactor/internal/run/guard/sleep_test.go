@@ -50,8 +50,8 @@ func TestGuardSleepsUntilTheJobMustStop(t *testing.T) {
 	}
 }
 
-// The wrapper calls Deadline each time it wakes up. Its timer never fires here, because the clock of
-// a bubble stands still while a goroutine reads from a socket.
+// The wrapper calls Deadline each time it wakes up. Its timer never fires here, because the clock
+// of a bubble stands still while a goroutine reads from a socket.
 func TestLossWakesTheWrapperOnce(t *testing.T) {
 	self, err := os.FindProcess(os.Getpid())
 	if err != nil {
