@@ -36,8 +36,10 @@ const (
 	// logger flush its input. SIGKILL follows after two grace periods, or leftoverGrace if that is
 	// shorter.
 	leftoverDelay = time.Second
-	leftoverGrace = 5 * time.Second
 )
+
+// leftoverGrace is a variable so that tests with real processes need not race against it.
+var leftoverGrace = 5 * time.Second
 
 // StopTime returns how long before its lease expires a job gets SIGTERM.
 func StopTime(ttl time.Duration) time.Duration { return ttl / termFraction }
@@ -165,7 +167,7 @@ func (g *guard) wait(updates <-chan update) {
 			g.result.EndedAt = Now()
 			return
 		}
-		g.enforce()
+		g.enforce(Now())
 	}
 }
 
@@ -250,8 +252,7 @@ func (g *guard) reap() (hasChildren bool) {
 
 // enforce stops the job if that is due. If the job's main process has ended, it stops the processes
 // that are left.
-func (g *guard) enforce() {
-	now := Now()
+func (g *guard) enforce(now time.Duration) {
 	termAt := g.stopAt
 	killAt := g.stopAt + g.grace
 	if g.exitedAt == 0 && now >= termAt {

@@ -90,9 +90,9 @@ func TestSignalsOfTheGuard(t *testing.T) {
 		leftGroup            bool // the job's processes are no longer in the caller's group
 		main, child          string
 	}{
-		"leftover may flush":      {exitedAgo: time.Second / 2, main: "[]", child: "[]"},
+		"leftover may flush":      {exitedAgo: time.Second - 1, main: "[]", child: "[]"},
 		"leftover gets SIGTERM":   {exitedAgo: time.Second, main: term, child: term},
-		"leftover may clean up":   {exitedAgo: 5500 * time.Millisecond, main: term, child: term},
+		"leftover may clean up":   {exitedAgo: 6*time.Second - 1, main: term, child: term},
 		"leftover gets SIGKILL":   {exitedAgo: 6 * time.Second, main: kill, child: kill},
 		"leftover with short TTL": {ttl: 3 * time.Second, exitedAgo: 2 * time.Second, main: kill, child: kill},
 		"leftover, a third left":  {left: 19 * time.Minute, exitedAgo: 1, main: term, child: term},
@@ -124,12 +124,13 @@ func TestSignalsOfTheGuard(t *testing.T) {
 			if !test.leftGroup {
 				g.group = syscall.Getpgrp()
 			}
+			now := Now()
 			if test.exitedAgo != 0 {
-				g.exitedAt = Now() - test.exitedAgo
+				g.exitedAt = now - test.exitedAgo
 			}
-			test.update.StopAt = Now() + cmp.Or(test.left, time.Hour) - StopTime(ttl)
+			test.update.StopAt = now + cmp.Or(test.left, time.Hour) - StopTime(ttl)
 			g.apply(test.update)
-			g.enforce()
+			g.enforce(now)
 			if pending(main) != test.main || pending(child) != test.child {
 				t.Errorf("the main process got %s and its child %s, want %s and %s",
 					pending(main), pending(child), test.main, test.child)

@@ -15,8 +15,8 @@ func TestWholeGroupGetsSIGTERMWithoutPS(t *testing.T) {
 		{
 			name:   "ps hangs",
 			setup:  `echo 'exec sleep 100' >ps; chmod +x ps; PATH=$PWD:$PATH`,
-			script: `left 10m2s; idle`,
-			want:   "code 143, lost",
+			script: `trap 'sleep 0.3; exit 7' TERM; left 10m4s; idle`,
+			want:   "code 7, lost",
 		},
 	})
 }

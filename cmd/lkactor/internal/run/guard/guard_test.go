@@ -25,8 +25,9 @@ func TestMain(m *testing.M) {
 	case len(os.Args) > 1 && os.Args[1] == "wrapper":
 		wrapperMain(os.Args[2])
 	case len(os.Args) > 1 && os.Args[1] == Command:
+		leftoverGrace = time.Hour // TestSignalsOfTheGuard checks the real value
 		go func() {
-			for range time.Tick(50 * time.Millisecond) {
+			for range time.Tick(250 * time.Millisecond) {
 				runtime.GC() // as during a long job; a finalizer must not close the connection
 			}
 		}()
@@ -40,11 +41,13 @@ func TestMain(m *testing.M) {
 }
 
 // prelude has the functions that a script can use. The TTL is an hour, and left sets how much of it
-// the lease has left. idle ends by itself, so that a broken guard fails the test.
+// the lease has left. idle ends by itself, so that a broken guard fails the test. supervised waits
+// until the guard forwards signals, by which time it has reported the job's process ID.
 const prelude = `
 left() { echo $1 >left; }
 idle() { i=0; until [ -e done ] || [ $((i += 1)) -gt 400 ]; do sleep 0.05; done; [ -e done ] || echo survived; }
 await() { i=0; until [ -e $1 ] || [ $((i += 1)) -gt 2000 ]; do sleep 0.01; done; }
+supervised() { trap ': >forwarded' USR1; kill -USR1 $WRAPPER; await forwarded; }
 `
 
 // wrapperMain runs a script as a job, and prints the result. $WRAPPER is its process ID. If $GRACE
@@ -107,6 +110,10 @@ type scenario struct {
 	setup              string // shell commands that precede the wrapper
 }
 
+// running limits how many scenarios of all tests run concurrently. Each has about six processes
+// that poll. Without a limit, they would starve each other and the tests of other packages.
+var running = make(chan struct{}, 8)
+
 // runScenarios runs each scenario under a wrapper that leads a new Unix session.
 func runScenarios(t *testing.T, scenarios []scenario) {
 	t.Parallel()
@@ -116,9 +123,11 @@ func runScenarios(t *testing.T, scenarios []scenario) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var tests sync.WaitGroup // they mostly wait, so all run at once
+	var tests sync.WaitGroup // they mostly wait, so more can run than there are cores
 	for _, s := range scenarios {
+		running <- struct{}{}
 		tests.Go(func() {
+			defer func() { <-running }()
 			t.Run(s.name, func(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
@@ -164,7 +173,7 @@ func TestJobEndsBeforeItsLease(t *testing.T) {
 			setup:  "exec 3>&1 >/dev/null", // on a busy machine, the wrapper may live to print a result
 			script: `trap 'kill -KILL $WRAPPER' TERM; left 10m1s; idle >&3`,
 		},
-		{name: "killed guard", script: `idle & sleep 0.1; kill -KILL $PPID; idle`, want: "code 137"},
+		{name: "killed guard", script: `idle & supervised; kill -KILL $PPID; idle`, want: "code 137"},
 	})
 }
 
@@ -211,7 +220,7 @@ func TestJobWithoutALease(t *testing.T) {
 			want:   "code 137, lost",
 		},
 		{name: "killed wrapper", setup: long, script: `trap 'echo TERM' TERM; idle & kill -KILL $WRAPPER; idle`},
-		{name: "killed guard", setup: long, script: `idle & sleep 0.1; kill -KILL $PPID; idle`, want: "code 137"},
+		{name: "killed guard", setup: long, script: `idle & supervised; kill -KILL $PPID; idle`, want: "code 137"},
 	})
 }
 
@@ -248,10 +257,10 @@ func TestEachProcessGetsOneSIGTERM(t *testing.T) {
 			want: "main; child; code 0, lost",
 		},
 		{
-			// SIGKILL is due after 6 s, so the child gets SIGTERM after 3 s.
+			// The trap brings SIGKILL forward to 10 s from then, so the child gets SIGTERM within 5 s.
 			name: "main process that does not forward",
 			script: `(trap 'echo child; : >done' TERM; : >ready; idle) & await ready
-				trap 'echo main' TERM; left 10m6s; idle; wait`,
+				trap 'echo main; left 10m10s' TERM; left 19m; idle; wait`,
 			want: "main; child; code 0, lost",
 		},
 		{
