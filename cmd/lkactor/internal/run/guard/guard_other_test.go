@@ -8,13 +8,13 @@ func TestWholeGroupGetsSIGTERMWithoutPS(t *testing.T) {
 	runScenarios(t, []scenario{
 		{
 			name:   "ps fails",
-			setup:  `echo 'exit 1' >ps; chmod +x ps; PATH=$PWD:$PATH`,
+			setup:  `printf '#!/bin/sh\nexit 1' >ps; chmod +x ps; PATH=$PWD:$PATH`,
 			script: `(trap 'echo child; exit' TERM; : >ready; idle) & await ready; left 19m; idle`,
 			want:   "child; code 143, lost",
 		},
 		{
 			name:   "ps hangs",
-			setup:  `echo 'exec sleep 100' >ps; chmod +x ps; PATH=$PWD:$PATH`,
+			setup:  `printf '#!/bin/sh\nexec sleep 100' >ps; chmod +x ps; PATH=$PWD:$PATH`,
 			script: `trap 'sleep 0.3; exit 7' TERM; left 10m4s; idle`,
 			want:   "code 7, lost",
 		},
