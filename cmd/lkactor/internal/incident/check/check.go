@@ -152,16 +152,15 @@ func (c *comparison) compare(op *plain.Operation, recorded string, line Line) {
 }
 
 // noteIfAccepted records that the state has diverged if the service accepted op, which is invalid.
+// An invalid operation has no kind, so the recorded result must show what it has changed.
 func (c *comparison) noteIfAccepted(op *plain.Operation, recorded string) {
-	if recorded == "" || parseResult(recorded, "").failed() {
-		return
-	}
-	if op.Client == "" { // the operations of the store name no client
+	switch parseResult(recorded, "").outcome {
+	case "ok":
 		c.diverged["store "+op.Lock] = true
-		return
+	case "granted", "queued", "deadlock", "renewed", "released", "withdrawn":
+		c.diverged["lock "+op.Lock] = true
+		c.diverged["client "+op.Client] = true
 	}
-	c.diverged["lock "+op.Lock] = true
-	c.diverged["client "+op.Client] = true
 }
 
 // diagnose names the rule that a wrong result most likely breaks.
@@ -232,7 +231,7 @@ func (r result) failed() bool { return strings.HasPrefix(r.outcome, "error") }
 
 func parseResult(text, client string) result {
 	var value any
-	_ = json.Unmarshal([]byte(text), &value) // the decoder has validated the text
+	_ = json.Unmarshal([]byte(text), &value) // the text is empty, or the decoder has validated it
 	r := result{client: client}
 
 	// A recorded result may have any shape. A part of the wrong type is left at its zero value.
