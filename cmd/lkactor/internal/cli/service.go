@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"regexp"
 	"strings"
 	"time"
 
@@ -106,9 +107,12 @@ type flagNamesError struct{ err error }
 
 func (e flagNamesError) Unwrap() error { return e.err }
 
+// packagePrefix does not match the end of a path, such as that of /var/lib/durable.
+var packagePrefix = regexp.MustCompile(`(^|\s)durable: `)
+
 func (e flagNamesError) Error() string {
+	text := packagePrefix.ReplaceAllString(e.err.Error(), "$1")
 	return strings.NewReplacer(
-		"durable: ", "",
 		"Config.Member", "--id",
 		"Config.Cluster", "--cluster",
 		"Config.Skip", "--skip-entry",
@@ -122,5 +126,5 @@ func (e flagNamesError) Error() string {
 		"AddMember", "'lkactor cluster add'",
 		"ReplaceMember", "'lkactor cluster replace'",
 		"TransferLeader", "'lkactor cluster transfer-leader'",
-	).Replace(e.err.Error())
+	).Replace(text)
 }

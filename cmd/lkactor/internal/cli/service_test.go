@@ -82,6 +82,17 @@ func TestHintAfterADNSFailure(t *testing.T) {
 	}
 }
 
+func TestFlagNamesLeavePathsIntact(t *testing.T) {
+	for text, want := range map[string]string{
+		"durable: open: /lib/durable: not empty":     "open: /lib/durable: not empty",
+		"starting: durable: open: my-durable: empty": "starting: open: my-durable: empty",
+	} {
+		if got := WithFlagNames(errors.New(text)).Error(); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
 // goIdentifier matches a field such as Config.Skip, and a name such as AddMember.
 var goIdentifier = regexp.MustCompile(`\b[A-Za-z]+\.[A-Z]\w*|\b[A-Z][a-z]+[A-Z][a-z]\w*`)
 
