@@ -38,7 +38,8 @@ const (
 	leftoverDelay = time.Second
 )
 
-// leftoverGrace is a variable so that tests with real processes need not race against it.
+// leftoverGrace limits the time from SIGTERM to SIGKILL for leftover processes. It is a variable so
+// that tests can lengthen it.
 var leftoverGrace = 5 * time.Second
 
 // StopTime returns how long before its lease expires a job gets SIGTERM.

@@ -122,8 +122,9 @@ func (t *processTree) stopped(s syscall.Signal) {
 // notices.
 func (t *processTree) awaitsTerminal() bool { return t.needsTerminal }
 
-// maxListTime limits how long listing a job's processes may delay its SIGTERM.
-const maxListTime = 5 * time.Second
+// maxListTime limits how long listing a job's processes may delay its SIGTERM. It is a variable so
+// that tests can lengthen it.
+var maxListTime = 5 * time.Second
 
 // processes maps each process of the job to its parent. Only ps(1) can list a process group on all
 // systems. If it fails or exceeds the timeout, the group's negated ID stands for the processes

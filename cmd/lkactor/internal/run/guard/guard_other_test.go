@@ -2,7 +2,13 @@
 
 package guard
 
-import "testing"
+import (
+	"testing"
+	"time"
+)
+
+// Without this limit, only the time until SIGKILL decides how long the guard waits for ps.
+func init() { maxListTime = time.Hour }
 
 func TestWholeGroupGetsSIGTERMWithoutPS(t *testing.T) {
 	runScenarios(t, []scenario{
@@ -15,7 +21,7 @@ func TestWholeGroupGetsSIGTERMWithoutPS(t *testing.T) {
 		{
 			name:   "ps hangs",
 			setup:  `printf '#!/bin/sh\nexec sleep 100' >ps; chmod +x ps; PATH=$PWD:$PATH`,
-			script: `trap 'sleep 0.3; exit 7' TERM; left 10m4s; idle`,
+			script: `trap 'sleep 0.3; exit 7' TERM; left 10m12s; idle`,
 			want:   "code 7, lost",
 		},
 	})

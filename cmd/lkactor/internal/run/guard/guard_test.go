@@ -166,7 +166,7 @@ func TestJobEndsBeforeItsLease(t *testing.T) {
 			want:   "TERM; code 0, lost",
 		},
 		{name: "a sixth left", script: `trap '' TERM; idle & left 9m; wait`, want: "code 137, lost"},
-		{name: "stopped guard", script: `left 20m0.5s; sleep 0.4; kill -STOP $PPID; idle`, want: "code 143, lost"},
+		{name: "stopped guard", script: `left 20m2s; sleep 1.5; kill -STOP $PPID; idle`, want: "code 143, lost"},
 		{name: "killed wrapper", script: `trap 'echo TERM; exit' TERM; kill -KILL $WRAPPER; idle`, want: "TERM"},
 		{
 			name:   "the wrapper's death extends nothing",
@@ -257,10 +257,10 @@ func TestEachProcessGetsOneSIGTERM(t *testing.T) {
 			want: "main; child; code 0, lost",
 		},
 		{
-			// The trap brings SIGKILL forward to 10 s from then, so the child gets SIGTERM within 5 s.
+			// The trap makes SIGKILL due in 16 s, so the child gets SIGTERM after about 8 s.
 			name: "main process that does not forward",
 			script: `(trap 'echo child; : >done' TERM; : >ready; idle) & await ready
-				trap 'echo main; left 10m10s' TERM; left 19m; idle; wait`,
+				trap 'echo main; left 10m16s' TERM; left 19m; idle; wait`,
 			want: "main; child; code 0, lost",
 		},
 		{
