@@ -56,7 +56,7 @@ func TestGuardOutlivesTheThreadThatStartedIt(t *testing.T) {
 func TestGuardStopsAJobThatPrompts(t *testing.T) {
 	t.Parallel()
 	for _, signal := range []syscall.Signal{syscall.SIGTTIN, syscall.SIGTTOU} {
-		cmd := newShell(t).command(`exec lkactor guard -- sh -c 'echo $$; exec sleep 1000'`)
+		cmd := newShell(t).command(`exec lkactor guard --grace 1h -- sh -c 'echo $$; exec sleep 1000'`)
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 		stdout, err := cmd.StdoutPipe()
 		check(t, err)

@@ -17,7 +17,8 @@ func TestForgottenServer(t *testing.T) {
 	const offline = `unshare -rn sh -c 'ip link set lo up && exec lkactor "$@"' - `
 	const advice = `\nStart a server with 'lkactor serve', or set --server or LKACTOR_SERVER`
 	for _, command := range []string{"locks%s", "cluster status%s", "explain%s", "run%s --lock a true"} {
-		sh.run(offline+fmt.Sprintf(command, " --connect-timeout 2s"), 69, advice)
+		// On a busy machine, the timeout can pass before the first connection is refused.
+		sh.await(offline+fmt.Sprintf(command, " --connect-timeout 2s")+" || echo exit $?", advice+`(?s).*exit 69`)
 	}
 	sh.run(offline+"locks --connect-timeout 2s --server 127.0.0.1:7411,127.0.0.1:7412", 69, "a majority of the members")
 }

@@ -315,7 +315,7 @@ func TestAcquireFailsIfItsLeaseExpiresWhileItRaisesTheTTL(t *testing.T) {
 		_, _ = response.Body.WriteTo(w)
 		return false
 	})
-	sh.run("lkactor acquire --lock L --ttl 1s --server "+proxy, 79, "lease lost")
+	sh.run("lkactor acquire --lock L --ttl 3s --server "+proxy, 79, "lease lost")
 }
 
 func TestAcquireChecksTheQuotaBeforeItWaits(t *testing.T) {

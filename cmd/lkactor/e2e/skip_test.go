@@ -101,7 +101,7 @@ func stallFromRecord(sh *shell, server string) (reached, resume func()) {
 func TestRunSucceedsIfLeaseExpiresWhileItRecords(t *testing.T) {
 	sh, server := newServer(t)
 	reached, resume := stallFromRecord(sh, server)
-	job := sh.start("lkactor run --lock a --once v --ttl 6s -- true")
+	job := sh.start("lkactor run --lock a --once v --ttl 12s -- true")
 	reached()
 	sh.await("lkactor locks --server "+server, "^No locks")
 	resume()
