@@ -104,7 +104,7 @@ func Run(ctx context.Context, log, results *trace.Log) (*Report, error) {
 func (c *comparison) compare(op *plain.Operation, recorded string, line Line) {
 	result := c.plain.Do(op)
 	if op.Kind == plain.Invalid {
-		c.noteIfAccepted(op, recorded)
+		c.noteIfAccepted(op, line.Text, recorded)
 		// By the rules, an invalid operation affects no lock or client.
 		op.Lock = ""
 		op.Client = ""
@@ -152,12 +152,18 @@ func (c *comparison) compare(op *plain.Operation, recorded string, line Line) {
 }
 
 // noteIfAccepted records that the state has diverged if the service accepted op, which is invalid.
-// An invalid operation has no kind, so the recorded result must show what it has changed.
-func (c *comparison) noteIfAccepted(op *plain.Operation, recorded string) {
-	switch parseResult(recorded, "").outcome {
-	case "ok":
+// An invalid operation has no kind, so its name comes from text, which is the operation as logged.
+func (c *comparison) noteIfAccepted(op *plain.Operation, text, recorded string) {
+	successes := []string{"ok", "granted", "queued", "deadlock", "renewed", "released", "withdrawn"}
+	accepted := slices.Contains(successes, parseResult(recorded, "").outcome)
+	elements, _ := decode(text).([]any)
+	if !accepted || len(elements) == 0 {
+		return
+	}
+	switch elements[0] {
+	case "write":
 		c.diverged["store "+op.Lock] = true
-	case "granted", "queued", "deadlock", "renewed", "released", "withdrawn":
+	case "acquire", "renew", "release":
 		c.diverged["lock "+op.Lock] = true
 		c.diverged["client "+op.Client] = true
 	}
