@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net"
-	"regexp"
 	"strings"
 	"time"
 
@@ -107,12 +106,12 @@ type flagNamesError struct{ err error }
 
 func (e flagNamesError) Unwrap() error { return e.err }
 
-// packagePrefix does not match the end of a path, such as that of /var/lib/durable.
-var packagePrefix = regexp.MustCompile(`(^|\s)durable: `)
-
 func (e flagNamesError) Error() string {
-	text := packagePrefix.ReplaceAllString(e.err.Error(), "$1")
+	// The package's name is removed only where a message begins, because a path may end in it too.
+	text := strings.TrimPrefix(e.err.Error(), "durable: ")
 	return strings.NewReplacer(
+		": durable: ", ": ",
+		"\ndurable: ", "\n",
 		"Config.Member", "--id",
 		"Config.Cluster", "--cluster",
 		"Config.Skip", "--skip-entry",

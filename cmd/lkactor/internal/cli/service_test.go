@@ -86,6 +86,8 @@ func TestFlagNamesLeavePathsIntact(t *testing.T) {
 	for text, want := range map[string]string{
 		"durable: open: /lib/durable: not empty":     "open: /lib/durable: not empty",
 		"starting: durable: open: my-durable: empty": "starting: open: my-durable: empty",
+		"durable: verify durable: empty":             "verify durable: empty",
+		"durable: one\ndurable: two":                 "one\ntwo",
 	} {
 		if got := WithFlagNames(errors.New(text)).Error(); got != want {
 			t.Errorf("got %q, want %q", got, want)
