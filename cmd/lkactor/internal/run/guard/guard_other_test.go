@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Without this limit, only the time until SIGKILL decides how long the guard waits for ps.
+// Lift maxListTime, so that only the time until SIGKILL limits the wait for ps.
 func init() { maxListTime = time.Hour }
 
 func TestWholeGroupGetsSIGTERMWithoutPS(t *testing.T) {
