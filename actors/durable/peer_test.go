@@ -20,6 +20,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/peer"
+	"github.com/leasekeeper/lkactor/actors/testutil/http2test"
 )
 
 // These tests are about package peer. They are here because they need the fake network.
@@ -393,5 +394,20 @@ func TestEachConnectionUsesTheCurrentCertificates(t *testing.T) {
 		server.Self.Address = "127.0.0.2:1"
 		p.serve(server)
 		wantError(t, p.post(client, server.Self, peer.KnownMembers), "not 127.0.0.2")
+	})
+}
+
+func TestPeerHeaderTableStaysEmpty(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPeers(t)
+		p.serve(p.config(peerA))
+		conn, err := p.config(peerB).Network.Dial(t.Context(), peerA.Address)
+		must(t, err)
+		defer conn.Close()
+		used, err := http2test.UsesHeaderTable(conn)
+		must(t, err)
+		if used {
+			t.Error("the table has entries, so any peer can crash Go 1.26.8 (GO-2026-6617)")
+		}
 	})
 }

@@ -158,6 +158,10 @@ func (s *Server) httpServer(handler http.Handler) *http.Server {
 			MaxReceiveBufferPerConnection: maxUnreadBytes,
 			WriteByteTimeout:              writeTimeout,
 			MaxReadFrameSize:              maxFrameBytes,
+			// Keep the table of compressed headers empty; zero would select the default size. In
+			// Go 1.26.8, any client can crash the process by resizing a table that has entries
+			// (GO-2026-6617).
+			MaxEncoderHeaderTableSize: 1,
 		},
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"net/http"
 	"regexp"
 	"slices"
@@ -19,6 +20,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/leasekeeper/lkactor/actors/server/internal/memory"
+	"github.com/leasekeeper/lkactor/actors/testutil/http2test"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
@@ -253,4 +255,15 @@ func TestNewPanicsWithoutEngine(t *testing.T) {
 		}
 	}()
 	New(nil, Config{})
+}
+
+func TestHeaderTableStaysEmpty(t *testing.T) {
+	conn, err := net.Dial("tcp", start(t, Config{}).address)
+	check(t, err)
+	defer conn.Close()
+	used, err := http2test.UsesHeaderTable(conn)
+	check(t, err)
+	if used {
+		t.Error("the table has entries, so any client can crash Go 1.26.8 (GO-2026-6617)")
+	}
 }
