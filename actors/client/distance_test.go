@@ -3,6 +3,7 @@ package client
 import (
 	"bufio"
 	"context"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -12,14 +13,18 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/google/uuid"
+	"google.golang.org/protobuf/proto"
+
 	"github.com/leasekeeper/lkactor/actors/client/transport"
 	"github.com/leasekeeper/lkactor/actors/internal/resolve"
 	"github.com/leasekeeper/lkactor/actors/testutil/logtest"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 const ms = time.Millisecond
 
-// dialAtDistance connects to a member that answers every RPC with an empty message, after the given
+// dialAtDistance connects to a member that answers every RPC with a minimal message, after the given
 // time. The caller must be in a bubble.
 func dialAtDistance(t *testing.T, distance time.Duration) *Client {
 	serve := func(conn net.Conn) {
@@ -31,10 +36,13 @@ func dialAtDistance(t *testing.T, distance time.Duration) *Client {
 			}
 			io.Copy(io.Discard, req.Body)
 			time.Sleep(distance)
+			var body []byte
 			if strings.HasSuffix(req.URL.Path, "/OpenSession") {
 				time.Sleep(100 * ms) // load is not distance
+				body, _ = proto.Marshal(&pb.OpenSessionResponse{SessionId: uuid.NewString()})
 			}
-			io.WriteString(conn, "HTTP/1.1 200 OK\r\nContent-Type: application/proto\r\nContent-Length: 0\r\n\r\n")
+			fmt.Fprintf(conn, "HTTP/1.1 200 OK\r\nContent-Type: application/proto\r\nContent-Length: %d\r\n\r\n%s",
+				len(body), body)
 		}
 	}
 	resolver := &resolve.Dialer{DialIP: func(context.Context, string) (net.Conn, error) {

@@ -68,6 +68,7 @@ var (
 
 var (
 	errDone           = errors.New("already done")
+	errFalseResponse  = errors.New("the response is not from lkactor; check the address and any proxy")
 	errRevokedByForce = fmt.Errorf("%w by force", ErrRevoked)
 	errDetached       = fmt.Errorf("session detached: %w", context.Canceled)
 	errReleased       = fmt.Errorf("lease released: %w", context.Canceled)

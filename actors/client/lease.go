@@ -59,6 +59,10 @@ func (s *Session) addLeases(
 	}
 	leases := make([]*Lease, len(claims))
 	for i, c := range claims {
+		// Callers build paths and fencing scopes from the name, so it must be their own.
+		if lock := granted[i].GetLock(); lock != c.lock {
+			return nil, fmt.Errorf("%w: it grants %.100q instead of %q", errFalseResponse, lock, c.lock)
+		}
 		if granted[i].GetRevoked() {
 			return nil, fmt.Errorf("%w: %w", ErrLeaseLost, ErrRevoked)
 		}

@@ -112,6 +112,12 @@ func (c *Client) open(ctx context.Context, req *pb.OpenSessionRequest, onOverloa
 
 // start registers a session that has just been opened and schedules its first keepalive.
 func (s *Session) start(opened transport.Reply) error {
+	// The ID ends up in file names and shell commands, so a false server must not choose it freely.
+	id := opened.GetOpenSession().GetSessionId()
+	if !pb.IsSessionID(id) {
+		return fmt.Errorf("%w: the session ID is %.100q", errFalseResponse, id)
+	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.client.mu.Lock()
@@ -120,7 +126,7 @@ func (s *Session) start(opened transport.Reply) error {
 		return ErrClosed
 	}
 	s.client.sessions[s] = struct{}{}
-	s.id = opened.GetOpenSession().GetSessionId()
+	s.id = id
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	s.base = withEnclosingSession(context.Background(), s)
 	s.keepAlive.succeeded = opened.Sent
@@ -129,7 +135,7 @@ func (s *Session) start(opened transport.Reply) error {
 	return nil
 }
 
-// ID returns the unique ID that the service assigned to the session.
+// ID returns the UUID that the service assigned to the session.
 func (s *Session) ID() string { return s.id }
 
 // Done returns a channel that is closed when the session is known to have ended. It stays open

@@ -3,6 +3,8 @@ package pb
 import (
 	"fmt"
 	"strings"
+
+	"github.com/google/uuid"
 )
 
 // These keys of a session's metadata are shown wherever the session is named as a holder.
@@ -22,6 +24,12 @@ const (
 // their session IDs for child processes, separated by spaces. The Go client reads it once, when it
 // is created.
 const SessionsVariable = "LKACTOR_SESSIONS"
+
+// IsSessionID reports whether id is a UUID in the form in which the service issues it (N1).
+func IsSessionID(id string) bool {
+	parsed, err := uuid.Parse(id)
+	return err == nil && parsed.String() == id
+}
 
 // Purpose returns who opened the session and why, as in `user "ops", reason "schema change"`. The
 // values are quoted, so the result is safe to print. It is empty for a session that has neither a

@@ -181,7 +181,7 @@ func (c *Client) DescribeFailure(lastErr error) string {
 		}
 	}
 	if lastErr != nil {
-		return lastErr.Error()
+		return printable(lastErr.Error())
 	}
 	return ""
 }

@@ -4,6 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
+	"strings"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -41,9 +45,18 @@ type rejectedError struct{ detail *pb.Error }
 // Rejection returns an error that wraps detail, and matches the sentinel for its reason.
 func Rejection(detail *pb.Error) error { return rejectedError{detail} }
 
-func (e rejectedError) Error() string        { return e.detail.Message }
+func (e rejectedError) Error() string        { return printable(e.detail.Message) }
 func (e rejectedError) Unwrap() error        { return e.detail }
 func (e rejectedError) Is(target error) bool { return target == sentinels[e.detail.Reason] }
+
+// printable quotes a message from the network if it could control a terminal or forge a line of a
+// log.
+func printable(message string) string {
+	if !utf8.ValidString(message) || strings.ContainsFunc(message, unicode.IsControl) {
+		return strconv.Quote(message)
+	}
+	return message
+}
 
 // wrapAsRejection makes a timeout match [ErrPermissionDenied] too, and returns any other error
 // unchanged. It is for a client that some endpoints have rejected while the rest were down. Such a

@@ -348,7 +348,7 @@ func describeEndpoints(cfg Config, failures map[string]error, resolver *resolve.
 		if proxy := cfg.proxy(endpoint); proxy != nil {
 			endpoint += " via proxy " + proxy.Host // the whole URL may have a password
 		}
-		texts = append(texts, endpoint+": "+text)
+		texts = append(texts, endpoint+": "+printable(text))
 	}
 	return strings.Join(texts, "; ")
 }

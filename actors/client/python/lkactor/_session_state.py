@@ -26,7 +26,7 @@ from ._request import Request, stop_leases
 from ._status import acquire_error
 from ._tasks import Caller
 from ._transport import Transport
-from ._wire import QUEUED
+from ._wire import FALSE_RESPONSE, QUEUED
 
 STOP_TIMEOUT = 5.0  # how long a session waits for the blocks of other threads and tasks
 REPORT_ABORTS = 10  # how often in a row a session may be a deadlock victim before it is reported
@@ -126,6 +126,10 @@ class SessionState:
     def _new_leases(self, request: Request, result: Result, keepalives: KeepAliveRecord) -> list[Lease]:
         """Return the leases of a grant, in name order. The caller must hold the mutex."""
         granted = result.response["leases"] if len(request.locks) > 1 else [result.response["lease"]]
+        # Callers build paths and fencing scopes from the names, so they must be their own.
+        names = [state["lock"] for state in granted]
+        if sorted(names) != sorted(request.locks):
+            raise errors.Error(f"{FALSE_RESPONSE}: it grants {names!r:.100}")
         margin = self.ttl / 10  # for the work to stop before the deadline
         leases = [Lease(state, result.sent, margin, keepalives) for state in granted]
         # If the caller was blocked since the grant, keepalives have extended the leases.

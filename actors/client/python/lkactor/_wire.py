@@ -12,10 +12,12 @@ from contextlib import contextmanager, suppress
 from typing import Any, NamedTuple
 
 from ._http import Connection, ProtocolError
+from .errors import _printable
 
 Message = dict[str, Any]
 
 QUEUED = "ACQUIRE_STATUS_QUEUED"
+FALSE_RESPONSE = "the response is not from lkactor; check the address and any proxy"
 MAX_MESSAGE_BYTES = 64 << 20  # the server sends up to 4 MiB, which are several times that in JSON
 # OpenSSL's names for the TLS alerts that reject a certificate.
 CERTIFICATE_ALERTS = {
@@ -34,7 +36,7 @@ PROXY_ERRORS = {400: "INVALID_ARGUMENT", 413: "INVALID_ARGUMENT", 429: "NOT_LOGG
 # entries, or a dict with the shapes of its fields. A field whose name ends in "?" may be missing.
 # The server writes zero values, so each shape can require a field that a proxy's {} lacks.
 INTEGER = r"\d{1,20}"
-LEASE = {"lock": str, "token": INTEGER, "remaining?": r"-?\d+(\.\d+)?s"}
+LEASE = {"lock": str, "token": INTEGER, "slot?": int, "remaining?": r"-?\d+(\.\d+)?s"}
 SESSION = {"metadata?": dict}
 HOLDERS = {
     "size?": int,
@@ -42,7 +44,7 @@ HOLDERS = {
     "minHold?": {"session": SESSION, "token": INTEGER},
 }
 SHAPES = {
-    "OpenSession": {"sessionId": str},
+    "OpenSession": {"sessionId": "[0-9a-f-]{1,36}"},  # jobs may put it into a path or a command
     "KeepAlive": {"leases?": [LEASE], "lastSeq": INTEGER},
     "CloseSession": {"leases?": [LEASE], "closed": bool},
     "Release": {"released": bool},
@@ -55,7 +57,7 @@ SHAPES = {
         "latest?": INTEGER,
         "recordedLatest?": INTEGER,
         **HOLDERS,
-        "cycle?": [{"waiter": SESSION, "lock": str, "blocker": SESSION}],
+        "cycle?": [{"waiter": SESSION, "lock": str, "blocker": SESSION, "stuckHolders?": int}],
     },
     "GetSession": {"session": {"leases?": [{"lock": str}]}},
     "GetLock": {"lock": {**HOLDERS, "waiters?": [{"session": SESSION}]}},
@@ -198,7 +200,7 @@ def _decode(data: bytearray | str) -> Iterator[Any]:
         yield json.loads(data)
     except (AttributeError, LookupError, TypeError, ValueError) as e:
         text = data if isinstance(data, str) else data.decode(errors="replace")
-        raise ProtocolError(f"the response is not from lkactor; check the address and any proxy: {text!r:.100}") from e
+        raise ProtocolError(f"{FALSE_RESPONSE}: {text!r:.100}") from e
 
 
 def _checked(method: str, response: Message) -> Message:
@@ -246,7 +248,7 @@ def _decode_batch(line: bytearray, requests: list[tuple[str, bytes]]) -> Outcome
 def _decode_error(error: Message) -> Failure:
     reason = "TRANSIENT" if error.get("transient") else error.get("reason", "OUTCOME_UNKNOWN")
     retry_after = parse_duration(error.get("retryAfter") or "0s")
-    text = error.get("message", "")
+    text = _printable(error.get("message", ""))
     quota_full = bool(error.get("quotaFull"))
     return Failure(reason.removeprefix("REASON_"), text, retry_after, from_member=True, quota_full=quota_full)
 
@@ -254,7 +256,7 @@ def _decode_error(error: Message) -> Failure:
 def _decode_failure(status: int, headers: dict[str, str], text: str) -> Failure:
     if "lkactor-reason" not in headers:
         reason = PROXY_ERRORS.get(status, "OUTCOME_UNKNOWN")
-        return Failure(reason, f"HTTP {status}: {text.strip():.200}")
+        return Failure(reason, f"HTTP {status}: {_printable(text.strip()[:200])}")
     with _decode(text) as body:
         details = [detail.get("debug", {}) for detail in body.get("details", [])]
         transient = any(detail.get("transient") for detail in details)
@@ -262,7 +264,8 @@ def _decode_failure(status: int, headers: dict[str, str], text: str) -> Failure:
     reason = "TRANSIENT" if transient else headers["lkactor-reason"].removeprefix("REASON_")
     seconds = headers.get("retry-after", "")
     retry_after = int(seconds) if seconds.isdecimal() else 0
-    return Failure(reason, body.get("message", ""), retry_after, from_member=True, quota_full=quota_full)
+    message = _printable(body.get("message", ""))
+    return Failure(reason, message, retry_after, from_member=True, quota_full=quota_full)
 
 
 def _is_certificate_error(error: Exception) -> bool:

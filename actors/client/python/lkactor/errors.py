@@ -26,9 +26,15 @@ class Holder(_typing.NamedTuple):
         return _describe(self, [f"token {self.token}"])
 
 
+def _printable(value: object) -> str:
+    """Return text from a server or another job, quoted if it could control a terminal or forge a line."""
+    text = str(value)
+    return text if text.isprintable() else repr(text)
+
+
 def _describe(session: SessionInfo | Holder, details: list[str]) -> str:
     metadata = session.metadata
-    details += [f"{key} {metadata[key]}" for key in ("host", "pid") if key in metadata]
+    details += [f"{key} {_printable(metadata[key])}" for key in ("host", "pid") if key in metadata]
     if session.user:
         details.append(f"user {session.user!r}")
     details += [f"{key} {metadata[key]!r}" for key in ("login", "reason") if key in metadata]

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 from harness import TIMEOUT, background, token
+from simulation import status
 
 import lkactor
 from lkactor._clock import run
@@ -52,18 +53,18 @@ def response(body, status=200, headers=""):
 @pytest.mark.parametrize(
     "text, reusable",
     [
-        (response('{"sessionId": ""}'), True),
-        ("HTTP/1.1 100 Continue\r\n\r\n" + response('{"sessionId": ""}'), True),
-        (CHUNKED + '1;x=y\r\n{\r\n10\r\n"sessionId": ""}\r\n0\r\nA: 1\r\nB: 2\r\n\r\n', True),
-        (response('{"sessionId": ""}', headers="CONNECTION: Close\r\n"), False),
-        (response('{"sessionId": ""}').replace("1.1", "1.0"), False),
-        (OK + '\r\n{"sessionId": ""}', False),
+        (response('{"sessionId": "1"}'), True),
+        ("HTTP/1.1 100 Continue\r\n\r\n" + response('{"sessionId": "1"}'), True),
+        (CHUNKED + '1;x=y\r\n{\r\n11\r\n"sessionId": "1"}\r\n0\r\nA: 1\r\nB: 2\r\n\r\n', True),
+        (response('{"sessionId": "1"}', headers="CONNECTION: Close\r\n"), False),
+        (response('{"sessionId": "1"}').replace("1.1", "1.0"), False),
+        (OK + '\r\n{"sessionId": "1"}', False),
     ],
 )
 def test_framing(text, reusable, piece):
     connection = Canned(text, piece)
     assert connection.exchange() is None
-    assert connection.outcomes == [{0: {"sessionId": ""}}]
+    assert connection.outcomes == [{0: {"sessionId": "1"}}]
     assert connection.closed != reusable
     assert list(connection.pieces) == []
 
@@ -239,3 +240,37 @@ def test_credential_files(secure, monkeypatch):
     monkeypatch.chdir("/")
     with client.lock("a") as lease:
         client.write("a", "k", "v", lease.token)  # its probe needs no further role
+
+
+FORGED = "/../$(id)\x1b[2J\nforged"
+EDGE = {"waiter": {}, "lock": "a", "blocker": {}}
+
+
+@pytest.mark.parametrize(
+    "method, text",
+    [
+        ("OpenSession", response({"sessionId": FORGED})),
+        ("OpenSession", response(FORGED, 502)),
+        ("OpenSession", response({"message": FORGED}, 400, "Lkactor-Reason: REASON_INVALID_ARGUMENT\r\n")),
+        ("Read", response({"items": [{"response": {"error": {"message": FORGED}}}]})),
+        ("Acquire", response({"lease": {"slot": FORGED, "lock": "a", "token": "1"}} | status("GRANTED"))),
+        ("Acquire", response({"cycle": [{"stuckHolders": FORGED} | EDGE]} | status("DEADLOCK"))),
+    ],
+    ids=["session ID", "proxy", "rejection", "batch", "slot", "cycle"],
+)
+def test_text_from_a_false_server_is_refused_or_escaped(method, text):
+    connection = Canned(text)
+    failure = connection.exchange([(method, b"{}")]) or connection.outcomes[0][0]
+    assert "forged" in failure.text
+    assert failure.text.isprintable()
+
+
+def test_grant_of_another_lock_is_refused(sim):
+    sim.script["Acquire"] = [status("GRANTED", lease={"lock": FORGED, "token": "1", "remaining": "15s"})]
+    with pytest.raises(lkactor.Error, match="not from lkactor"), sim.client().lock("a"):
+        pytest.fail("the block ran")
+
+
+def test_another_jobs_metadata_is_escaped():
+    metadata = dict.fromkeys(["host", "pid", "login", "reason"], FORGED)
+    assert str(lkactor.errors.Holder(FORGED, 1, metadata, FORGED)).isprintable()

@@ -35,12 +35,14 @@ func NewReporter(cmd *cobra.Command) *Reporter {
 	return r
 }
 
-// Print prints one result: value as JSON, or else the formatted text and a newline.
+// Print prints one result: value as JSON, or else the formatted text and a newline. It escapes
+// invisible characters, because any argument may come from the service.
 func (r *Reporter) Print(value any, format string, args ...any) error {
 	if r.JSON {
 		return WriteJSON(r.Cmd.OutOrStdout(), value)
 	}
-	_, err := fmt.Fprintf(r.Cmd.OutOrStdout(), format+"\n", args...)
+	text := escape.Message(fmt.Sprintf(format, args...))
+	_, err := fmt.Fprintln(r.Cmd.OutOrStdout(), text)
 	return err
 }
 
@@ -81,7 +83,7 @@ func (t Table[T]) Print(r *Reporter, items []T) error {
 			rows[i] = slices.Concat(rows[i][:column], rows[i][column+1:])
 		}
 	}
-	_, err := io.WriteString(r.Cmd.OutOrStdout(), align(rows))
+	_, err := io.WriteString(r.Cmd.OutOrStdout(), escape.Message(align(rows)))
 	return err
 }
 

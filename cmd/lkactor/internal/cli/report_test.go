@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/spf13/cobra"
 )
 
 func TestShortDuration(t *testing.T) {
@@ -27,5 +29,17 @@ func TestAlign(t *testing.T) {
 	got := align([][]string{{"LOCK", "HOST"}, {"日本語", "a"}, {"", ""}, {long, "b"}})
 	if want := "LOCK    HOST\n日本語  a\n-       -\n" + long + "  b\n"; got != want {
 		t.Errorf("got\n%swant\n%s", got, want)
+	}
+}
+
+func TestReportsCannotControlTheTerminal(t *testing.T) {
+	var out strings.Builder
+	r := NewReporter(new(cobra.Command))
+	r.Cmd.SetOut(&out)
+	r.Print(nil, "%s", "\x1b[2J")
+	table := Table[string]{Header: []string{"A"}, Rows: func(s string) [][]string { return [][]string{{s}} }}
+	table.Print(r, []string{"\r"})
+	if want := "\\x1b[2J\nA\n\\r\n"; out.String() != want {
+		t.Errorf("got %q, want %q", &out, want)
 	}
 }

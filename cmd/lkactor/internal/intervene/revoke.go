@@ -191,7 +191,7 @@ func revokeSession(ctx context.Context, c *client.Client, out *cli.Reporter, idO
 	info := sessions[0].Info
 	if force && idOrName != info.Id {
 		return cli.Exitf(cli.ExitUsage, "%s\nFor %s, run:\n  lkactor revoke --force --session %s",
-			inexactForce, cli.HolderLabel(info), escape.Terminal(info.Id))
+			inexactForce, cli.HolderLabel(info), cli.ShellWord(info.Id, "SESSION"))
 	}
 	leases, err := admin.New(c).RevokeSession(ctx, info.Id, force)
 	// If a forced revocation was retried, the first attempt may already have ended the session.

@@ -219,8 +219,11 @@ func checkRedundancy(cluster *pb.ClusterStatus) error {
 		escape.Message(strings.Join(faults, "; ")))
 }
 
+// memberCommand returns a command that is safe to paste, whatever the server has reported.
 func memberCommand(action string, m *pb.Member) string {
-	return fmt.Sprintf("'lkactor cluster %s %s %s'", action, m.Name, m.Address)
+	name := cli.ShellWord(m.Name, "NAME")
+	address := cli.ShellWord(m.Address, "ADDRESS")
+	return fmt.Sprintf("'lkactor cluster %s %s %s'", action, name, address)
 }
 
 func printCluster(out *cli.Reporter, cluster *pb.ClusterStatus) error {

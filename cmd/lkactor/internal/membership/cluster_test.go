@@ -42,3 +42,10 @@ func TestWarningOnlyIfOneVoterRemains(t *testing.T) {
 		}
 	}
 }
+
+func TestSuggestedCommandQuotesWhatTheServerReports(t *testing.T) {
+	got := memberCommand("add", &pb.Member{Name: "a;id", Address: "h:1\nid"})
+	if want := `lkactor cluster add 'a;id' "${ADDRESS:?}"`; !strings.Contains(got, want) {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}

@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/google/uuid"
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/durationpb"
 
@@ -69,7 +68,7 @@ func checkSessionID(id string) error {
 			"'. ./lease.env'. A job of 'lkactor run' needs no renew or release. They act on all locks of a session, "+
 			"so run them outside 'lkactor select'.", sessionVariable)
 	}
-	if parsed, err := uuid.Parse(id); err != nil || parsed.String() != id {
+	if !pb.IsSessionID(id) {
 		return cli.Exitf(cli.ExitUsage, "%s is %.100q, which is not a session ID\n"+
 			"Set it as 'lkactor acquire' printed it.", sessionVariable, id)
 	}

@@ -126,7 +126,7 @@ func (p parents) shellScript(session string, own []Lease) (string, error) {
 	fmt.Fprintf(&script, "''|%s|%s)\n%s\n%s\n;;\n",
 		cli.ShellQuote(seen), cli.ShellQuote(sessions.value), list.command(), sessions.command())
 	// The shell has sourced this output before, so its lists are complete.
-	fmt.Fprintf(&script, "*%s*) %s ;;\n", session, unset)
+	fmt.Fprintf(&script, "*%s*) %s ;;\n", cli.ShellQuote(session), unset)
 	// Join the two JSON arrays, without the brackets between them.
 	fmt.Fprintf(&script, "*)\n%s\n", unset)
 	fmt.Fprintf(&script, "%s=${%[1]s:+,${%[1]s#?}}\n", list.name)

@@ -45,7 +45,8 @@ func (p parents) listWith(session string, own []Lease) (variable, error) {
 	return listVariable(slices.Concat([]Lease{file}, p.entries)), nil
 }
 
-// leaseFile returns the path of the file for the leases of a session.
+// leaseFile returns the path of the file for the leases of a session. The ID must satisfy
+// pb.IsSessionID, as that of every client.Session does.
 func leaseFile(session string) string {
 	return filepath.Join(os.TempDir(), "lkactor-leases-"+session+".json")
 }
