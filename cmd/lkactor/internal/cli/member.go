@@ -27,6 +27,11 @@ func (m *MemberFlags) AddFlags(f *pflag.FlagSet) {
 	f.StringVar(&m.ID, "id", durable.DefaultMember, "`NAME` of this member")
 }
 
+// FlagVariable returns the name of a flag's environment variable.
+func FlagVariable(flag string) string {
+	return "LKACTOR_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
+}
+
 // SetFromEnvironment sets each flag that is not on the command line from its environment variable,
 // unless that is empty.
 func SetFromEnvironment(flags *pflag.FlagSet) (err error) {
@@ -34,7 +39,7 @@ func SetFromEnvironment(flags *pflag.FlagSet) (err error) {
 		if err != nil || f.Changed {
 			return
 		}
-		name := "LKACTOR_" + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
+		name := FlagVariable(f.Name)
 		value := os.Getenv(name)
 		if value == "" {
 			return

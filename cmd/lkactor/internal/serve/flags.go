@@ -77,8 +77,33 @@ func isSet(name string) bool {
 	return found
 }
 
+// checkNotEmpty rejects a flag for authentication or TLS that is given without a value. That is
+// probably an unset shell variable, and would silently turn the protection off.
+func (s *serveFlags) checkNotEmpty(f *pflag.FlagSet) error {
+	names := []string{"auth-file"}
+	// Behind a proxy, an empty value is how an operator overrides a certificate in the environment.
+	if !s.behindProxy {
+		names = append(names, "tls-cert", "tls-key", "client-ca", "cluster-ca", "cluster-cert", "cluster-key")
+	}
+	for _, name := range names {
+		if f.Lookup(name).Value.String() != "" {
+			continue
+		}
+		if f.Changed(name) {
+			return cli.Exitf(cli.ExitUsage, "--%s is empty; give it a file, or omit it", name)
+		}
+		if variable := cli.FlagVariable(name); isSet(variable) {
+			return cli.Exitf(cli.ExitUsage, "%s is empty; give it a file, or unset it", variable)
+		}
+	}
+	return nil
+}
+
 // validate rejects contradictory flags, and flags that would expose the server.
 func (s *serveFlags) validate(f *pflag.FlagSet) error {
+	if err := s.checkNotEmpty(f); err != nil {
+		return err
+	}
 	loopback, err := cli.IsLoopback("--listen", s.listen)
 	if err != nil {
 		return err
