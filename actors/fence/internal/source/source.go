@@ -85,6 +85,13 @@ func New(path string) (*Source, error) {
 // FileName returns the base name of the source if it is a single file, and "" for a directory.
 func (s *Source) FileName() string { return s.name }
 
+// IsAt reports whether path leads to the source itself, directly or through symbolic links.
+func (s *Source) IsAt(path string) bool {
+	own, ownErr := os.Stat(s.path)
+	other, otherErr := os.Stat(path)
+	return ownErr == nil && otherErr == nil && os.SameFile(own, other)
+}
+
 // Progress returns the number of bytes read so far and the total size. Bytes that a retry reads
 // again count twice, but the count is capped at the total.
 func (s *Source) Progress() (read, total int64) { return min(s.read.Load(), s.size), s.size }

@@ -3,6 +3,8 @@ package publish
 import (
 	"fmt"
 	"io"
+	"path/filepath"
+	"strings"
 	"sync"
 	"time"
 
@@ -75,6 +77,12 @@ func (p *publishFlags) run(cmd *cobra.Command, source, target string) error {
 	src, err := fence.NewSource(source)
 	if err != nil {
 		return cli.Exitf(cli.ExitData, "invalid source: %w", err)
+	}
+	// To cp, a final slash means "into this directory", but a publication replaces all of DEST.
+	namesDirectory := strings.HasSuffix(filepath.ToSlash(target), "/")
+	if namesDirectory && src.Files().FileName() != "" {
+		return cli.Exitf(cli.ExitUsage, "the file %s would replace everything in %s\nTo add it, publish a directory "+
+			"with all the files. To publish only this file, omit the final slash.", source, target)
 	}
 	dest, err := openDestination(ctx, target, p.encryption.sse)
 	if err != nil {
