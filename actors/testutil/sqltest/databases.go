@@ -2,10 +2,18 @@
 
 package sqltest
 
+import (
+	"bytes"
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+)
+
 // Postgres starts a PostgreSQL server. The caller must import a driver named "pgx".
 func Postgres() (*Server, error) {
 	return start(program{
-		packages: "postgresql",
+		packages: "Debian's postgresql",
 		binDir:   "/usr/lib/postgresql/*/bin",
 		driver:   "pgx",
 		dsn:      PostgresDSN,
@@ -30,7 +38,7 @@ func PostgresDSN(addr string) string {
 // MariaDB starts a MariaDB server. The caller must import a driver named "mysql".
 func MariaDB() (*Server, error) {
 	return start(program{
-		packages: "mariadb-server-core mariadb-client-core",
+		packages: "Debian's mariadb-server-core and mariadb-client-core",
 		binDir:   "/usr/sbin",
 		driver:   "mysql",
 		dsn:      MariaDSN,
@@ -50,5 +58,46 @@ func MariaDB() (*Server, error) {
 	})
 }
 
-// MariaDSN returns the connection string of the MariaDB server at addr, for the driver "mysql".
+// MySQL starts a MySQL server, whose mysqld must be on the PATH. The caller must import a driver
+// named "mysql".
+func MySQL() (*Server, error) {
+	mysqld, err := findMySQL()
+	if err != nil {
+		return nil, err
+	}
+	command := func(dir string, args ...string) []string {
+		return append([]string{
+			mysqld, "--no-defaults", "--user=root", "--datadir=" + dir + "/data", "--skip-log-bin",
+			"--innodb-buffer-pool-size=64M", "--innodb-redo-log-capacity=16M", "--innodb-doublewrite=OFF",
+		}, args...)
+	}
+	return start(program{
+		packages: "conda-forge's mysql-server",
+		driver:   "mysql",
+		dsn:      func(addr string) string { return "root@tcp(" + addr + ")/" },
+		setup:    "CREATE DATABASE test",
+		// Conda installs below the home directory, which other users may be unable to read.
+		allowsRoot: true,
+		initArgs:   func(dir string) []string { return command(dir, "--initialize-insecure") },
+		serveArgs: func(dir, port string) []string {
+			return command(dir, "--bind-address=127.0.0.1", "--port="+port, "--socket="+dir+"/socket",
+				"--loose-mysqlx=OFF", "--secure-file-priv=NULL", "--max-connections=200")
+		},
+	})
+}
+
+// findMySQL returns the first mysqld on the PATH that does not belong to MariaDB.
+func findMySQL() (string, error) {
+	for _, dir := range filepath.SplitList(os.Getenv("PATH")) {
+		mysqld := filepath.Join(dir, "mysqld")
+		version, err := exec.Command(mysqld, "--no-defaults", "--version").Output()
+		if err == nil && !bytes.Contains(version, []byte("MariaDB")) {
+			return mysqld, nil
+		}
+	}
+	return "", errors.New("MySQL's mysqld is not on the PATH; install conda-forge's mysql-server and add its bin directory")
+}
+
+// MariaDSN returns the connection string of the MariaDB or MySQL server at addr, for the driver
+// "mysql".
 func MariaDSN(addr string) string { return "root@tcp(" + addr + ")/test" }

@@ -29,8 +29,8 @@ const (
 	// maxStarts limits the attempts to start a server. An attempt fails if another process takes
 	// the chosen port first.
 	maxStarts = 3
-	// nobody is the user and group ID that servers use if the caller is root, because databases
-	// refuse to run as root.
+	// nobody is the user and group ID that servers use if the caller is root, because most
+	// databases refuse to run as root.
 	nobody = 65534
 )
 
@@ -61,10 +61,12 @@ func (s *Server) kill() {
 
 // A program describes how to run one database system.
 type program struct {
-	packages string // the Debian packages that provide it
-	binDir   string // a glob for where Debian installs its binaries
-	driver   string
-	dsn      func(addr string) string
+	packages   string // the packages that provide it
+	binDir     string // a glob for where Debian installs its binaries; optional
+	driver     string
+	dsn        func(addr string) string
+	setup      string // a statement to run once the server is ready; optional
+	allowsRoot bool   // whether it runs as the caller even if that is root
 
 	initArgs  func(dir string) []string // the command that creates the data directory
 	serveArgs func(dir, port string) []string
@@ -81,7 +83,7 @@ func start(p program) (s *Server, err error) {
 			os.RemoveAll(dir)
 		}
 	}()
-	if os.Getuid() == 0 {
+	if p.runsAsNobody() {
 		if err := os.Chown(dir, nobody, nobody); err != nil {
 			return nil, err
 		}
@@ -89,7 +91,7 @@ func start(p program) (s *Server, err error) {
 
 	cmd := p.command(dir, p.initArgs(dir))
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return nil, fmt.Errorf("%s: %w (on Debian, install %s)\n%s", cmd.Path, err, p.packages, out)
+		return nil, fmt.Errorf("%s: %w (install %s)\n%s", cmd.Path, err, p.packages, out)
 	}
 	for range maxStarts {
 		s, err = p.serve(dir)
@@ -119,21 +121,21 @@ func (p program) serve(dir string) (*Server, error) {
 	s.cmd.Stdout = &output
 	s.cmd.Stderr = &output
 	if err := s.cmd.Start(); err != nil {
-		return nil, fmt.Errorf("%w (on Debian, install %s)", err, p.packages)
+		return nil, fmt.Errorf("%w (install %s)", err, p.packages)
 	}
 	go func() {
 		_ = s.cmd.Wait()
 		close(s.exited)
 	}()
-	if err := s.waitReady(p.driver, p.dsn(s.Addr)); err != nil {
+	if err := s.waitReady(p); err != nil {
 		s.kill()
 		return nil, fmt.Errorf("%s did not start: %w\n%s", s.cmd.Path, err, &output)
 	}
 	return s, nil
 }
 
-func (s *Server) waitReady(driver, dsn string) error {
-	db, err := sql.Open(driver, dsn)
+func (s *Server) waitReady(p program) error {
+	db, err := sql.Open(p.driver, p.dsn(s.Addr))
 	if err != nil {
 		return err
 	}
@@ -141,7 +143,12 @@ func (s *Server) waitReady(driver, dsn string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	for {
-		if err := db.PingContext(ctx); err == nil || ctx.Err() != nil {
+		err := db.PingContext(ctx)
+		if err == nil && p.setup != "" {
+			_, err = db.ExecContext(ctx, p.setup)
+			return err
+		}
+		if err == nil || ctx.Err() != nil {
 			return err
 		}
 		select {
@@ -152,7 +159,9 @@ func (s *Server) waitReady(driver, dsn string) error {
 	}
 }
 
-// command returns a command that runs in dir as an unprivileged user.
+func (p program) runsAsNobody() bool { return os.Getuid() == 0 && !p.allowsRoot }
+
+// command returns a command that runs in dir.
 func (p program) command(dir string, args []string) *exec.Cmd {
 	binary := args[0]
 	if found, _ := filepath.Glob(filepath.Join(p.binDir, binary)); len(found) > 0 {
@@ -163,7 +172,7 @@ func (p program) command(dir string, args []string) *exec.Cmd {
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + dir, "TMPDIR=" + dir, "LC_ALL=C"}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	killWithParent(cmd.SysProcAttr)
-	if os.Getuid() == 0 {
+	if p.runsAsNobody() {
 		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: nobody, Gid: nobody}
 	}
 	return cmd
