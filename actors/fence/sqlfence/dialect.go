@@ -12,6 +12,16 @@ const (
 	SQLite
 	// MySQL requires MySQL 5.7 or later, or MariaDB, with InnoDB. Connections must have autocommit
 	// enabled and must not default to READ UNCOMMITTED.
+	//
+	// MySQL ends a transaction after a deadlock and before DDL. To keep the callback's later
+	// statements from committing, [Fence.Guard] disables autocommit and makes later transactions
+	// read-only. It then restores both settings, or discards the connection after [ErrTxEnded] or a
+	// failed commit or rollback. A stale write can still commit if the callback calls a procedure
+	// that begins and commits a transaction, or if it ignores a deadlock, writes, and then runs
+	// COMMIT or DDL.
+	//
+	// The callback may use temporary tables. Truncating or indexing such a table, or dropping it
+	// without the word TEMPORARY, fails the call.
 	MySQL
 )
 
@@ -38,8 +48,8 @@ type statements struct {
 	getValue string // parameters: scope, name
 }
 
-// A savepoint ends with its transaction, so releasing it fails if the callback of Fence.Guard ended
-// the transaction.
+// A savepoint ends with its transaction, so releasing it fails if the transaction ended during the
+// callback of Fence.Guard.
 const (
 	setSavepoint     = `SAVEPOINT lkactor_guard`
 	releaseSavepoint = `RELEASE SAVEPOINT lkactor_guard`

@@ -15,14 +15,24 @@ var (
 	// committed.
 	ErrConnectionLost = errors.New("connection lost before the commit")
 
-	// ErrTxEnded means that the callback ended the transaction, which is a bug in the callback.
-	// Some of its writes may have been committed without a token check, so the error also matches
-	// [fence.ErrOutcomeUnknown]. See [TransactionCheck].
-	ErrTxEnded = errors.New("the callback ended the transaction")
+	// ErrTxEnded means that the transaction ended while the callback was running, for example
+	// because of a COMMIT, a TRUNCATE in MySQL or a full disk in SQLite. Some of the callback's
+	// writes may have been committed, so the error also matches [fence.ErrOutcomeUnknown].
+	ErrTxEnded = errors.New("the transaction ended early")
 )
 
 func txEndedError(err error) error {
 	return fmt.Errorf("sqlfence: %w: %w: %w", ErrTxEnded, fence.ErrOutcomeUnknown, err)
+}
+
+// missingSavepointError returns ErrTxEnded for a transaction that has lost its savepoint. It adds
+// advice for MySQL, whose own error for refused DDL mentions only a read-only transaction.
+func (f *Fence) missingSavepointError(err error) error {
+	if f.dialect == MySQL {
+		err = fmt.Errorf("%w (in MySQL, DDL or a deadlock ends the transaction; use DELETE instead of TRUNCATE, "+
+			"run other DDL outside Guard, and return the first error)", err)
+	}
+	return txEndedError(err)
 }
 
 // wrapError wraps an error after which nothing was committed.
@@ -46,9 +56,9 @@ func withContextError(ctx context.Context, err error) error {
 //
 // A lost connection is detected by the failure of the rollback. The original error is not a
 // reliable sign: an io.EOF, for example, could come from a file that the callback was reading.
-func (f *Fence) rollback(ctx context.Context, tx *sql.Tx, op string, err error) error {
+func (f *Fence) rollback(ctx context.Context, tx transaction, op string, err error) error {
 	rollbackErr := tx.Rollback()
-	if rollbackErr == nil || ctx.Err() != nil { // database/sql rolls back when ctx is done
+	if rollbackErr == nil || ctx.Err() != nil { // tx rolls back by itself when ctx is done
 		return f.wrapError(ctx, op, err)
 	}
 	if errors.Is(rollbackErr, sql.ErrTxDone) {
@@ -62,7 +72,7 @@ func (f *Fence) rollback(ctx context.Context, tx *sql.Tx, op string, err error) 
 
 // commit commits tx. After an error the outcome is unknown, unless the commit was never sent or the
 // server rejected it.
-func (f *Fence) commit(ctx context.Context, tx *sql.Tx) error {
+func (f *Fence) commit(ctx context.Context, tx transaction) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}

@@ -95,6 +95,33 @@ func TestGuardClassifiesErrors(t *testing.T) {
 	}
 }
 
+func TestFailedCallbackChecksSavepoint(t *testing.T) {
+	for _, c := range []struct {
+		name                    string
+		dialect                 Dialect
+		work, release, rollback error
+		want                    error
+	}{
+		{"refused DDL", MySQL, &mysqlError{1792}, &mysqlError{1305}, nil, ErrTxEnded},
+		{"deadlock", MySQL, &mysqlError{1213}, &mysqlError{1305}, nil, fence.ErrConflict},
+		{"missing procedure", MySQL, &mysqlError{1305}, nil, nil, nil},
+		{"connection lost", MySQL, errEOF, errEOF, errEOF, ErrConnectionLost},
+		{"disk full", SQLite, sqliteError(13), sqliteError(1), sqliteError(1), ErrTxEnded},
+		{"busy", SQLite, sqliteError(5), nil, nil, fence.ErrConflict},
+		{"busy and rolled back", SQLite, sqliteError(5), sqliteError(1), sqliteError(1), ErrTxEnded},
+		{"PostgreSQL", PostgreSQL, errEOF, pgError("3B001"), nil, nil},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			db := &fakeDB{errs: stepErrors{"work": c.work, "release": c.release, "rollback": c.rollback}}
+			err := db.open(t, c.dialect, TransactionCheck()).Guard(t.Context(), "s", 1, work)
+			if !errors.Is(err, c.work) {
+				t.Errorf("Guard = %v, want it to wrap %v", err, c.work)
+			}
+			checkSentinel(t, err, c.want)
+		})
+	}
+}
+
 func TestCallbackEndsTransaction(t *testing.T) {
 	callbacks := map[string]func(*sql.Tx) error{
 		"commit":   (*sql.Tx).Commit,

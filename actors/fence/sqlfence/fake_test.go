@@ -55,6 +55,12 @@ func (db *fakeDB) step(query string, args []driver.NamedValue) error {
 		s.getValue:       "getValue",
 		setSavepoint:     "savepoint",
 		releaseSavepoint: "release",
+
+		selectAutocommit:  "selectAutocommit",
+		disableAutocommit: "disableAutocommit",
+		enableAutocommit:  "enableAutocommit",
+		setReadOnly:       "readOnly",
+		setReadWrite:      "readWrite",
 	}
 	names[s.lockScope] = "lockScope" // in SQLite, selectToken has the same text
 	name, ok := names[query]
@@ -86,7 +92,7 @@ func (db *fakeDB) trace() string {
 	return strings.Join(db.steps, " ")
 }
 
-func (db *fakeDB) committed() bool { return strings.Contains(db.trace(), "commit") }
+func (db *fakeDB) committed() bool { return strings.Contains(db.trace(), " commit") }
 
 func (db *fakeDB) Connect(context.Context) (driver.Conn, error) { return db, nil }
 func (db *fakeDB) Driver() driver.Driver                        { return nil }
@@ -111,6 +117,8 @@ func (db *fakeDB) ExecContext(_ context.Context, query string, args []driver.Nam
 func (db *fakeDB) QueryContext(_ context.Context, query string, args []driver.NamedValue) (driver.Rows, error) {
 	rows := new(fakeRows)
 	switch {
+	case query == selectAutocommit:
+		rows.row = []driver.Value{int64(1)}
 	case query == db.statements.getValue && db.value != nil:
 		rows.row = []driver.Value{db.value}
 	case query == db.statements.lockScope && db.token != noRow:

@@ -35,13 +35,12 @@ func Isolation(level sql.IsolationLevel) Option {
 	return func(o *options) { o.isolation = level }
 }
 
-// TransactionCheck makes [Fence.Guard] return [ErrTxEnded] if a statement in the callback ended
-// the transaction. That can be a COMMIT or ROLLBACK, a statement with an implicit commit, or a
-// failed statement whose error the callback ignored. The check cannot undo what was committed, so
-// it is mainly useful in tests.
+// TransactionCheck makes [Fence.Guard] return [ErrTxEnded] on PostgreSQL if the callback runs a
+// COMMIT or ROLLBACK statement and returns nil. The check cannot undo what was committed, so it is
+// mainly useful in tests.
 //
 // The check uses the savepoint lkactor_guard and costs two round trips. It is always enabled for
-// SQLite.
+// MySQL and SQLite.
 func TransactionCheck() Option {
 	return func(o *options) { o.checkTx = true }
 }
@@ -53,7 +52,7 @@ func New(db *sql.DB, dialect Dialect, opts ...Option) *Fence {
 	if f.sql == nil {
 		panic("sqlfence: unknown dialect")
 	}
-	f.checkTx = dialect == SQLite
+	f.checkTx = dialect != PostgreSQL
 	for _, opt := range opts {
 		opt(&f.options)
 	}
@@ -95,10 +94,16 @@ func (f *Fence) tryCreateTable(ctx context.Context, statement string) error {
 // callback sees everything that earlier calls committed. In PostgreSQL, it may write to the tables
 // that the trigger lkactor_require_fence protects for scope.
 //
-// The callback must return the error of any failed statement. It must not end the transaction, run
-// a statement that commits implicitly (such as CREATE TABLE in MySQL), or call Guard for the same
-// scope. [TransactionCheck] detects a transaction that has ended. Goroutines may share tx, but
-// must finish before fn returns.
+// Guard can fence and roll back only a callback that obeys these rules:
+//
+//   - Return the error of any failed statement. Close all rows, and wait for any goroutines that
+//     share tx, before returning.
+//   - Do not begin, commit or roll back a transaction, even in a stored procedure. Do not set
+//     autocommit, or call Guard for the same scope.
+//   - In MySQL, use DELETE instead of TRUNCATE, and run no other DDL. Such statements are refused,
+//     but commit the earlier writes. See [MySQL].
+//   - In SQLite, stop at the first error, and do not share tx between goroutines. An error such as
+//     a full disk ends the transaction, and later statements commit unfenced.
 //
 // Errors wrap the error of fn or the driver, and may also match one of these:
 //
@@ -106,7 +111,7 @@ func (f *Fence) tryCreateTable(ctx context.Context, statement string) error {
 //     [ErrConnectionLost]. Nothing was committed, and the caller can retry.
 //   - [fence.ErrOutcomeUnknown] if the response to the commit was lost. To learn the outcome, read
 //     in a new call of Guard, which waits for the old transaction.
-//   - [ErrTxEnded] if fn ended the transaction.
+//   - [ErrTxEnded] if the transaction ended while fn was running.
 func (f *Fence) Guard(ctx context.Context, scope string, token fence.Token, fn func(tx *sql.Tx) error) error {
 	if err := fence.ValidateWrite(scope, token); err != nil {
 		return err
@@ -128,12 +133,27 @@ var errNoScope = errors.New("sqlfence: the scope has no row in lkactor_fence")
 
 // tryGuard runs one transaction. It returns errNoScope, without calling fn, if scope has no row.
 func (f *Fence) tryGuard(ctx context.Context, scope string, token fence.Token, fn func(*sql.Tx) error) error {
+	if f.dialect == MySQL && f.checkTx {
+		return f.tryGuardMySQL(ctx, scope, token, fn)
+	}
 	tx, err := f.db.BeginTx(ctx, &sql.TxOptions{Isolation: f.isolation})
 	if err != nil {
 		return f.wrapError(ctx, "begin", err)
 	}
 	defer func() { _ = tx.Rollback() }() // has no effect after Commit
+	return f.runGuarded(ctx, tx, scope, token, func() error { return fn(tx) })
+}
 
+// A transaction is a *sql.Tx or a *mysqlTx.
+type transaction interface {
+	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
+	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
+	Commit() error
+	Rollback() error
+}
+
+// runGuarded checks token, calls fn and commits. After an error, the caller must roll back tx.
+func (f *Fence) runGuarded(ctx context.Context, tx transaction, scope string, token fence.Token, fn func() error) error {
 	accepted, err := f.raiseToken(ctx, tx, scope, token)
 	switch {
 	case errors.Is(err, sql.ErrNoRows):
@@ -153,7 +173,7 @@ func (f *Fence) tryGuard(ctx context.Context, scope string, token fence.Token, f
 // raiseToken locks the scope's row until tx ends, and records token unless the row has a higher one
 // (P2). It returns the row's token, or sql.ErrNoRows if the row must be created first.
 func (f *Fence) raiseToken(
-	ctx context.Context, tx *sql.Tx, scope string, token fence.Token,
+	ctx context.Context, tx transaction, scope string, token fence.Token,
 ) (accepted fence.Token, err error) {
 	if f.sql.raiseToken != "" {
 		err = tx.QueryRowContext(ctx, f.sql.raiseToken, []byte(scope), int64(token)).Scan((*int64)(&accepted))
@@ -174,13 +194,16 @@ func (f *Fence) raiseToken(
 }
 
 // runCallback calls fn and, if the check is enabled, verifies that the transaction is still open.
-func (f *Fence) runCallback(ctx context.Context, tx *sql.Tx, fn func(*sql.Tx) error) error {
+func (f *Fence) runCallback(ctx context.Context, tx transaction, fn func() error) error {
 	if f.checkTx {
 		if _, err := tx.ExecContext(ctx, setSavepoint); err != nil {
 			return f.rollback(ctx, tx, "set savepoint", err)
 		}
 	}
-	if err := fn(tx); err != nil {
+	if err := fn(); err != nil {
+		if f.mayHaveCommitted(ctx, tx, err) {
+			return f.missingSavepointError(err)
+		}
 		return f.rollback(ctx, tx, "callback", err)
 	}
 	if !f.checkTx {
@@ -191,9 +214,23 @@ func (f *Fence) runCallback(ctx context.Context, tx *sql.Tx, fn func(*sql.Tx) er
 	case err == nil:
 		return nil
 	case f.dialect.isMissingSavepoint(err):
-		return txEndedError(err)
+		return f.missingSavepointError(err)
 	}
 	return f.rollback(ctx, tx, "release savepoint", err)
+}
+
+// mayHaveCommitted reports whether the transaction ended during a callback that failed with err, so
+// that a rollback may not undo all its writes.
+func (f *Fence) mayHaveCommitted(ctx context.Context, tx transaction, err error) bool {
+	if !f.checkTx || f.dialect == PostgreSQL { // PostgreSQL never ends a transaction by itself
+		return false
+	}
+	// A deadlock removes the savepoint too, but commits nothing while autocommit is disabled.
+	if f.dialect == MySQL && f.dialect.classify(err) == classConflict {
+		return false
+	}
+	_, err = tx.ExecContext(ctx, releaseSavepoint)
+	return f.dialect.isMissingSavepoint(err)
 }
 
 // Accepted returns the highest token accepted in scope, or 0 if there is none.

@@ -17,6 +17,7 @@ func work(tx *sql.Tx) error {
 }
 
 func TestP2_GuardLocksBeforeCallback(t *testing.T) {
+	const mysqlSteps = restrictSteps + " work release commit " + restoreSteps
 	for _, c := range []struct {
 		name    string
 		dialect Dialect
@@ -25,12 +26,12 @@ func TestP2_GuardLocksBeforeCallback(t *testing.T) {
 		want    string
 	}{
 		{"PostgreSQL", PostgreSQL, &fakeDB{token: noRow}, nil, "begin raiseToken work commit"},
-		{"equal token", MySQL, &fakeDB{token: 5}, nil, "begin lockScope work commit"},
-		{"higher token", MySQL, &fakeDB{token: 4}, nil, "begin lockScope updateToken work commit"},
+		{"equal token", MySQL, &fakeDB{token: 5}, nil, "begin lockScope " + mysqlSteps},
+		{"higher token", MySQL, &fakeDB{token: 4}, nil, "begin lockScope updateToken " + mysqlSteps},
 		{"new scope", MySQL, &fakeDB{token: noRow}, nil,
-			"begin lockScope rollback insertScope begin lockScope updateToken work commit"},
-		{"transaction check", MySQL, &fakeDB{token: 4}, []Option{TransactionCheck()},
-			"begin lockScope updateToken savepoint work release commit"},
+			"begin lockScope rollback insertScope begin lockScope updateToken " + mysqlSteps},
+		{"transaction check", PostgreSQL, &fakeDB{token: 4}, []Option{TransactionCheck()},
+			"begin raiseToken savepoint work release commit"},
 		{"SQLite", SQLite, &fakeDB{token: 5}, nil, "begin lockDatabase lockScope savepoint work release commit"},
 	} {
 		err := c.db.open(t, c.dialect, c.options...).Guard(t.Context(), "s", 5, work)
@@ -68,10 +69,12 @@ func TestCallbackPanicRollsBack(t *testing.T) {
 }
 
 func TestIsolation(t *testing.T) {
-	db := new(fakeDB)
-	err := db.open(t, PostgreSQL, Isolation(sql.LevelSerializable)).Guard(t.Context(), "s", 1, work)
-	if err != nil || db.isolation != sql.LevelSerializable {
-		t.Errorf("Guard used %v and returned %v, want Serializable", db.isolation, err)
+	for dialect := range dialects {
+		db := new(fakeDB)
+		err := db.open(t, dialect, Isolation(sql.LevelSerializable)).Guard(t.Context(), "s", 1, work)
+		if err != nil || db.isolation != sql.LevelSerializable {
+			t.Errorf("Guard used %v and returned %v, want Serializable", db.isolation, err)
+		}
 	}
 }
 

@@ -33,7 +33,10 @@ func (s Store) Write(ctx context.Context, scope, key, value string, token fence.
 	if err := fence.ValidateName(key); err != nil {
 		return err
 	}
-	return s.Guard(ctx, scope, token, func(tx *sql.Tx) error {
+	// No statement follows the write, so it needs no protection from a transaction that ends early.
+	unchecked := *s.Fence
+	unchecked.checkTx = false
+	return unchecked.Guard(ctx, scope, token, func(tx *sql.Tx) error {
 		_, err := tx.ExecContext(ctx, s.sql.putValue, []byte(scope), []byte(key), []byte(value))
 		return err
 	})

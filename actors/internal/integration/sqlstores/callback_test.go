@@ -6,6 +6,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 
 	"golang.org/x/sync/errgroup"
@@ -32,7 +33,7 @@ func TestCallbackErrorRollsBackRowsAndToken(t *testing.T) {
 
 func TestGoroutinesShareTransaction(t *testing.T) {
 	const rows = 32
-	forEach(t, mainBackends, func(h *harness) {
+	forEach(t, serverBackends, func(h *harness) {
 		h.check(h.guard(71, func(tx *sql.Tx) error {
 			var group errgroup.Group
 			for i := range rows {
@@ -73,7 +74,7 @@ func TestTransactionCheckDetectsEndedTransaction(t *testing.T) {
 				h.Errorf("%q: got %v, want ErrTxEnded", statements, err)
 			}
 			err := h.guard(71, h.put("1", "next"))
-			h.check(err) // the connection is still usable
+			h.check(err) // the pool is still usable
 			h.wantRow("1", "next")
 		}
 	}, sqlfence.TransactionCheck())
@@ -89,15 +90,18 @@ func TestTransactionCheckAllowsSavepoints(t *testing.T) {
 	}, sqlfence.TransactionCheck())
 }
 
-// In MySQL a deadlock ends the transaction, so a callback that ignores it continues unfenced.
-func TestTransactionCheckDetectsIgnoredDeadlock(t *testing.T) {
-	h := newHarness(t, mariadb, sqlfence.TransactionCheck())
-	h.deadlock(func(fn callback) callback {
-		return func(tx *sql.Tx) error {
-			_ = fn(tx)
-			return nil
-		}
-	}, sqlfence.ErrTxEnded)
+// A full disk ends SQLite's transaction, so the next statement commits by itself.
+func TestFullSQLiteEndsTransaction(t *testing.T) {
+	h := newHarness(t, sqlite)
+	h.db.SetMaxOpenConns(1)
+	h.exec("PRAGMA max_page_count = 50")
+	err := h.guard(71, func(tx *sql.Tx) error {
+		fullErr := h.put("1", strings.Repeat("x", 1<<20))(tx)
+		nextErr := h.put("2", "unfenced")(tx)
+		return errors.Join(fullErr, nextErr)
+	})
+	h.wantError(err, sqlfence.ErrTxEnded)
+	h.wantRow("2", "unfenced")
 }
 
 // After a failed statement, PostgreSQL turns the COMMIT into a rollback.

@@ -22,7 +22,11 @@ func TestV01Tables(t *testing.T) {
 				h.exec(statement)
 			}
 		}
-		script, err := os.ReadFile("testdata/v0.1/" + h.name + ".sql")
+		name := h.name
+		if name == mysql.name {
+			name = mariadb.name // both have the same tables
+		}
+		script, err := os.ReadFile("testdata/v0.1/" + name + ".sql")
 		h.check(err)
 		run(drop + string(script))
 		defer run(drop) // the other tests use the current schema

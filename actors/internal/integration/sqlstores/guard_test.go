@@ -131,8 +131,8 @@ func TestF1_WaiterIsOvertaken(t *testing.T) {
 }
 
 // deadlock makes two scopes update the rows 1 and 2 in opposite orders, and checks that exactly one
-// of them fails with want. The second update of each goes through wrap.
-func (h *harness) deadlock(wrap func(callback) callback, want error) {
+// of them fails with ErrConflict.
+func (h *harness) deadlock() {
 	h.check(h.guard(71, func(tx *sql.Tx) error {
 		firstErr := h.put("1", "old")(tx)
 		secondErr := h.put("2", "old")(tx)
@@ -150,8 +150,7 @@ func (h *harness) deadlock(wrap func(callback) callback, want error) {
 				err := h.put(first, scope)(tx)
 				firstUpdates.Done()
 				firstUpdates.Wait()
-				updateSecond := wrap(h.put(second, scope))
-				secondErr := updateSecond(tx)
+				secondErr := h.put(second, scope)(tx)
 				return errors.Join(err, secondErr)
 			})
 		}()
@@ -160,16 +159,14 @@ func (h *harness) deadlock(wrap func(callback) callback, want error) {
 	a := <-results
 	b := <-results
 	bothFailed := a != nil && b != nil
-	if bothFailed || !errors.Is(errors.Join(a, b), want) {
-		h.Errorf("got %v and %v, want one success and %v", a, b, want)
+	if bothFailed || !errors.Is(errors.Join(a, b), fence.ErrConflict) {
+		h.Errorf("got %v and %v, want one success and ErrConflict", a, b)
 	}
 	h.wantRow("2", h.query("SELECT body FROM "+h.table+" WHERE id = '1'"))
 }
 
 func TestDeadlockIsConflict(t *testing.T) {
-	forEach(t, serverBackends, func(h *harness) {
-		h.deadlock(func(fn callback) callback { return fn }, fence.ErrConflict)
-	})
+	forEach(t, serverBackends, (*harness).deadlock)
 }
 
 func TestLockTimeoutIsConflict(t *testing.T) {
@@ -220,11 +217,12 @@ func TestIdleTimeoutUnblocksSuccessor(t *testing.T) {
 		h.check(h.guard(71, noop))
 		frozen := h.connect(h.location)
 		frozen.db.SetMaxOpenConns(1)
-		setTimeout := map[sqlfence.Dialect]string{
-			sqlfence.PostgreSQL: "SET idle_in_transaction_session_timeout = '1s'",
-			sqlfence.MySQL:      "SET idle_transaction_timeout = 1",
+		setTimeout := map[string]string{
+			postgres.name: "SET idle_in_transaction_session_timeout = '1s'",
+			mariadb.name:  "SET idle_transaction_timeout = 1",
+			mysql.name:    "SET wait_timeout = 1",
 		}
-		frozen.exec(setTimeout[h.dialect])
+		frozen.exec(setTimeout[h.name])
 		err := frozen.guard(71, func(tx *sql.Tx) error {
 			err := h.guard(72, h.put("1", "successor"))
 			h.check(err)

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/go-sql-driver/mysql"
+	mysqldriver "github.com/go-sql-driver/mysql"
 	_ "github.com/jackc/pgx/v5/stdlib"
 	_ "github.com/lib/pq"
 	_ "github.com/ncruces/go-sqlite3/driver"
@@ -40,7 +40,7 @@ func TestMain(m *testing.M) {
 		return
 	}
 	envtest.Clear()
-	_ = mysql.SetLogger(&mysql.NopLogger{}) // it would log every broken connection
+	_ = mysqldriver.SetLogger(&mysqldriver.NopLogger{}) // it would log every broken connection
 	m.Run()
 	for _, s := range running {
 		if err := s.Stop(); err != nil {
@@ -88,13 +88,22 @@ var (
 		dsn:     sqltest.MariaDSN,
 		levels:  []sql.IsolationLevel{sql.LevelReadUncommitted, sql.LevelReadCommitted, sql.LevelSerializable},
 	}
+	mysql = backend{
+		name:    "MySQL",
+		dialect: sqlfence.MySQL,
+		driver:  "mysql",
+		server:  onDemand(sqltest.MySQL),
+		dsn:     sqltest.MariaDSN,
+		levels:  []sql.IsolationLevel{sql.LevelReadCommitted},
+	}
 	sqlite = backend{name: "SQLite", dialect: sqlfence.SQLite, driver: "sqlite", dsn: sqliteDSN("WAL")}
 
-	serverBackends = []backend{postgres, mariadb}
-	mainBackends   = []backend{postgres, mariadb, sqlite}
+	mysqlBackends  = []backend{mariadb, mysql}
+	serverBackends = []backend{postgres, mariadb, mysql}
+	mainBackends   = []backend{postgres, mariadb, mysql, sqlite}
 	// allBackends adds drivers with other error types, and SQLite with a rollback journal.
 	allBackends = []backend{
-		postgres, mariadb, sqlite,
+		postgres, mariadb, mysql, sqlite,
 		{"PostgreSQL-pq", sqlfence.PostgreSQL, "postgres", postgres.server, sqltest.PostgresDSN, nil},
 		{"SQLite-ncruces", sqlfence.SQLite, "sqlite3", nil, sqliteDSN("WAL"), nil},
 		{"SQLite-journal", sqlfence.SQLite, "sqlite", nil, sqliteDSN("DELETE"), nil},
@@ -278,7 +287,11 @@ func (h *harness) awaitWaiter() {
 		case sqlfence.PostgreSQL:
 			return h.query("SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'") != "0"
 		case sqlfence.MySQL:
-			return h.query(`SELECT variable_value FROM information_schema.global_status
+			schema := "performance_schema"
+			if h.name == mariadb.name {
+				schema = "information_schema"
+			}
+			return h.query(`SELECT variable_value FROM `+schema+`.global_status
 				WHERE variable_name = 'INNODB_ROW_LOCK_CURRENT_WAITS'`) != "0"
 		}
 		return h.db.Stats().InUse > 1
