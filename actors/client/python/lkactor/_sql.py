@@ -32,10 +32,13 @@ _POSTGRESQL_RAISE = """INSERT INTO lkactor_fence AS f (scope, token) VALUES (%s,
 _SQLITE_RAISE = """INSERT INTO lkactor_fence (scope, token) VALUES (?, ?)
     ON CONFLICT (scope) DO UPDATE SET token = max(token, excluded.token)"""
 
+# The connections that _claim has reserved, by id.
+_claims: dict[int, object] = {}
+
 
 def create_fence_table(connection: Any) -> None:
     """Create the table lkactor_fence unless it exists, and commit. Jobs may do so concurrently."""
-    with _transaction(connection) as cursor:
+    with _claim(connection), _transaction(connection) as cursor:
         cursor.execute(_SQLITE_SCHEMA if _is_sqlite(connection) else _POSTGRESQL_SCHEMA)
 
 
@@ -48,12 +51,14 @@ def fenced(connection: Any, lease: Lease | tuple[str, int], *more: Lease | tuple
     raises StaleTokenError instead of running the block (F1). It commits at the end of the block,
     or rolls back if the block raises. The block itself must do neither.
 
+    Give each thread its own connection. This raises Error if another block is using the connection.
+
     An ORM's session or connection raises TypeError, because the ORM can write after the block.
     """
     # All transactions lock these rows in the same order, so that they cannot deadlock on them.
     tokens = sorted(map(_scope_and_token, (lease, *more)))
     pid = os.getpid()
-    with _transaction(connection) as cursor:
+    with _claim(connection), _transaction(connection) as cursor:
         for scope, token in tokens:
             if _is_sqlite(connection):  # RETURNING would need SQLite 3.35
                 cursor.execute(_SQLITE_RAISE, (scope.encode(), token))
@@ -106,6 +111,26 @@ def _begin(connection: Any) -> str:
         return "BEGIN"
     name = getattr(level, "name", _PSYCOPG2_LEVELS[level])  # psycopg has an enum instead
     return f"BEGIN ISOLATION LEVEL {name.replace('_', ' ')}"
+
+
+@contextmanager
+def _claim(connection: Any) -> Iterator[None]:
+    """Reserve a connection, because another thread's commit or rollback would end our transaction.
+
+    The driver's status is not enough, because two threads can both find the connection idle.
+    """
+    key = id(connection)
+    claim = [connection]  # unique to this call, and keeps the id from being reused in a forked child
+    try:
+        if _claims.setdefault(key, claim) is not claim:  # atomic, with no lock for a fork to inherit
+            raise Error(
+                "the connection is already in a transaction; "
+                "give each thread its own connection, and do not nest fenced blocks"
+            )
+        yield
+    finally:
+        if _claims.get(key) is claim:
+            del _claims[key]
 
 
 @contextmanager

@@ -215,10 +215,36 @@ def test_lost_lease_can_write_until_a_newer_holder_has(sim):
         assert conn.execute("SELECT * FROM lkactor_fence").fetchall() == [(b"a", 1)]
 
 
-def test_transaction_in_progress_is_refused_and_left_alone(database):
+@pytest.mark.parametrize("driver", [psycopg, psycopg2, sqlite3])
+def test_transaction_in_progress_is_refused_and_left_alone(url, driver):
+    with closing(driver.connect(":memory:" if driver is sqlite3 else url)) as conn:
+        cursor = conn.cursor()
+        cursor.execute("CREATE TABLE exports (token bigint)")
+        cursor.execute("INSERT INTO exports VALUES (7)")
+        pytest.raises(lkactor.Error, insert, conn, 1).match("commit or roll back first")
+        cursor.execute("SELECT token FROM exports")
+        assert cursor.fetchall() == [(7,)]
+
+
+def test_second_thread_is_refused(database, monkeypatch):
     conn, committed = database
-    if isinstance(conn, sqlite3.Connection) and getattr(conn, "autocommit", None) is False:
-        pytest.skip("this mode always has a transaction in progress")
+
+    def interleave(cursor):
+        # The first thread has found the connection idle, but has not begun its transaction.
+        monkeypatch.setattr(lkactor._sql, "closing", closing)
+        for call in (insert, conn, 1), (lkactor.create_fence_table, conn):
+            pytest.raises(lkactor.Error, background(*call).result, TIMEOUT).match("each thread its own connection")
+        return closing(cursor)
+
+    monkeypatch.setattr(lkactor._sql, "closing", interleave)
+    insert(conn, 2)
+    assert lkactor._sql.closing is closing
+    insert(conn, 3)
+    assert committed() == [2, 3]
+
+
+def test_nested_block_is_refused(database):
+    conn, committed = database
     with lkactor.fenced(conn, ("b", 1)) as cursor:
         cursor.execute("INSERT INTO exports VALUES (7)")
         pytest.raises(lkactor.Error, insert, conn, 1).match("already in a transaction")
