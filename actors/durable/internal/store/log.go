@@ -54,7 +54,7 @@ func createLog(dir string) error {
 		return err
 	}
 	ConfigureLog(path, w)
-	if err := w.Close(); err != nil {
+	if err := closeWAL(w); err != nil {
 		return err
 	}
 	return files.SyncDir(path)
@@ -102,7 +102,7 @@ func openWAL(dir string, verified *scan) (*wal.WAL, error) {
 	ConfigureLog(dir, w)
 	// The library accepts no writes until it has read to the end.
 	if _, _, _, err := w.ReadAll(); err != nil {
-		return nil, errors.Join(err, w.Close())
+		return nil, errors.Join(err, closeWAL(w))
 	}
 	return w, nil
 }
@@ -185,7 +185,19 @@ func (l *logWriter) close(sync bool) error {
 	} else {
 		l.wal.SetUnsafeNoFsync()
 	}
-	return errors.Join(syncErr, l.wal.Close(), l.markFile.Close())
+	return errors.Join(syncErr, closeWAL(l.wal), l.markFile.Close())
+}
+
+// closeWAL closes a log and unlocks its files, even if it returns an error.
+func closeWAL(w *wal.WAL) error {
+	err := w.Close()
+	if err != nil {
+		// The library keeps its files open if its last write or sync fails. It has dropped its
+		// buffer by then, so a second call without a sync gets past both.
+		w.SetUnsafeNoFsync()
+		_ = w.Close()
+	}
+	return err
 }
 
 // wake signals a goroutine without waiting for it.
