@@ -7,6 +7,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/leasekeeper/lkactor/actors/durable/internal/node"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 )
 
@@ -113,5 +116,32 @@ func TestStatusDescribesTheCluster(t *testing.T) {
 		cancel()
 		_, err = a.Status(canceled)
 		wantError(t, err, context.Canceled.Error())
+	})
+}
+
+// A slowMachine takes a while to apply an entry.
+type slowMachine struct{ node.StateMachine }
+
+func (m slowMachine) Apply(e *raftpb.Entry) error {
+	time.Sleep(100 * time.Millisecond)
+	return m.StateMachine.Apply(e)
+}
+
+func TestSingleServerQueriesNoFormerMembers(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, Config{})
+		a := c.lead("a")
+		a.acquire("L")
+		must(t, a.RemoveMember(t.Context(), "b"))
+		must(t, a.RemoveMember(t.Context(), "c"))
+		c.stopAll()
+
+		slow := func(m node.StateMachine) node.StateMachine { return slowMachine{m} }
+		a = start(t, a.dir, Config{intercept: slow})
+		eventually(t, "the replay", func() bool { return a.applied() > 0 })
+		equal(t, "members in the replayed log", len(a.parts.node.Members().Members), 3)
+		equal(t, "members in the status", a.memberList(), "a")
+		a.wantHistory("", "has no leader")
 	})
 }

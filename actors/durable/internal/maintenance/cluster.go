@@ -3,6 +3,7 @@ package maintenance
 import (
 	"context"
 
+	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/node"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -18,6 +19,17 @@ func (c *cluster) checkJoined() error {
 		return pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "member %q has not joined a cluster: %v", c.Self.Name, reason)
 	}
 	return nil
+}
+
+// members returns the members to query. A single server has no dialer, and must ignore the node's
+// table: if its cluster has shrunk, the table has the former members while the log is replayed.
+func (c *cluster) members() *member.Table {
+	if c.Dialer != nil {
+		return c.Node.Members()
+	}
+	self := c.Self
+	self.Voter = true
+	return &member.Table{Members: []member.Member{self}}
 }
 
 // view returns the current [node.View], or an error if it has no leader. The view's context is

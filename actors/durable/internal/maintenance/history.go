@@ -157,7 +157,7 @@ func withoutPath(err error) error {
 }
 
 func (h *History) others(ctx context.Context) []*history.Source {
-	members := slices.DeleteFunc(slices.Clone(h.cluster.Node.Members().Members), func(m member.Member) bool {
+	members := slices.DeleteFunc(slices.Clone(h.cluster.members().Members), func(m member.Member) bool {
 		return m.ID == h.cluster.Self.ID
 	})
 	slices.SortFunc(members, func(a, b member.Member) int { return strings.Compare(a.Name, b.Name) })

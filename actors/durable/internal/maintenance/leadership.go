@@ -336,7 +336,7 @@ func (l *leadership) enableVersions() {
 			return
 		}
 		supported := uint32(machine.ClusterVersion)
-		for _, m := range l.memberStatuses(l.view.Context, l.Node.Members().Members, 0) {
+		for _, m := range l.memberStatuses(l.view.Context, l.members().Members, 0) {
 			supported = min(supported, m.MaxVersion) // 0 for an unreachable member
 		}
 		l.Replica.EnableVersion(supported)

@@ -33,7 +33,7 @@ func (c *cluster) status(ctx context.Context) (*pb.ClusterStatus, error) {
 	}
 
 	// Query the members first, because an election may finish meanwhile.
-	table := c.Node.Members()
+	table := c.members()
 	inbound := make(chan error, 1)
 	go func() { inbound <- c.checkInbound(ctx, table) }()
 	results := c.probeAll(ctx, table.Members)
