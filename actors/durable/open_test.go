@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/store"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -207,6 +208,37 @@ func TestMovedDirectory(t *testing.T) {
 			equal(t, "position", m.acquire("L").Position, 1)
 		})
 	}
+}
+
+func TestWaitingMemberStopsIfItsDirectoryIsReplaced(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newStoppedCluster(t, "a", "b")
+		a := c.start("a")
+		a.wantWaiting("all members must be running")
+		must(t, os.Rename(a.dir, a.dir+".old"))
+		restoreInto(t, a.dir)
+		c.start("b")
+		wantError(t, a.awaitFailure(), "was moved")
+
+		token := c.start("a").acquire("M").GetLease().GetToken()
+		equal(t, "the token is above the restored floor", token > 1000, true)
+	})
+}
+
+func TestHistoryDoesNotRecreateMovedDirectory(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		dir := filepath.Join(tempDir(t), "locks")
+		j, err := Open(dir, Config{History: true})
+		must(t, err)
+		must(t, os.Rename(dir, dir+".old"))
+		m, err := startEngine(t, j, actors.Config{})
+		must(t, err)
+		wantError(t, m.awaitFailure(), "was moved")
+		_, err = os.Stat(dir)
+		equal(t, "the directory is absent", os.IsNotExist(err), true)
+	})
 }
 
 func TestIdleServerNoticesEmptiedDirectory(t *testing.T) {

@@ -160,8 +160,8 @@ func (j *Joiner) Join(ctx context.Context, dialer *peer.Dialer) (err error) {
 	return nil
 }
 
-// poll calls try until it returns nil or this member is invited. It publishes each error as the
-// reason for waiting.
+// poll calls try until it returns nil, this member is invited or the store fails. It publishes each
+// error of try as the reason for waiting.
 func (j *Joiner) poll(ctx context.Context, dialer *peer.Dialer, try func(context.Context, *peer.Dialer) error) error {
 	const pollsPerTimeout = 16
 	warnings := reasonLog{logger: j.config.Logger}
@@ -175,6 +175,8 @@ func (j *Joiner) poll(ctx context.Context, dialer *peer.Dialer, try func(context
 		}
 		select {
 		case <-time.After(dialer.Timeout() / pollsPerTimeout):
+		case err := <-j.config.Store.Failed():
+			return err
 		case <-j.invited:
 			return nil
 		case <-ctx.Done():

@@ -1,6 +1,7 @@
 package recorder
 
 import (
+	"errors"
 	"io"
 	"os"
 	"path/filepath"
@@ -361,5 +362,28 @@ func TestFewEventsWaitBrieflyForMore(t *testing.T) {
 				t.Errorf("command %d: waited = %t, and pending afterwards = %t", command, waited, hasPending())
 			}
 		}
+	})
+}
+
+func TestReplacedDirectoryIsLeftAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := tempDir(t)
+		r, warned := openWithWarnings(dir)
+		record(t, r, 1, 2)
+		r.Sync()
+		record(t, r, 5, 6)
+		r.Sync()
+		synctest.Wait()
+
+		r.config.CheckDir = func() error { return errors.New("it was moved") }
+		r.config.TotalBytes = 1
+		wake(r.finished)   // This would delete the first file,
+		record(t, r, 7, 8) // extend the second,
+		r.Sync()
+		time.Sleep(retryDelay)
+		record(t, r, 9, 10) // and create a third.
+		r.Close()
+		warned.want(t, "it was moved")
+		wantFiles(t, dir, "1-2", "5-6")
 	})
 }

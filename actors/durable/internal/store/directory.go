@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -145,16 +146,51 @@ func checkUnused(dir string) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	leftovers := []string{
-		lockFile, pidFile, pidFile + ".new", MarkFile, MarkFile + ".new", LogDir, LogDir + ".tmp",
-		IdentityFile + ".new", "lost+found",
-	}
 	for _, e := range entries {
-		if !slices.Contains(leftovers, e.Name()) {
+		if !isLeftover(dir, e) {
 			return fmt.Errorf("%s contains %s but no %s; if a member has used it, put its files back, replace the "+
 				"member or restore a backup, because a new service repeats tokens; otherwise choose an empty directory",
 				dir, e.Name(), IdentityFile)
 		}
 	}
 	return err
+}
+
+// isLeftover reports whether an interrupted first start can have left e in dir. A name is not
+// enough, because the next start would delete or overwrite a user's file of the same name.
+func isLeftover(dir string, e fs.DirEntry) bool {
+	path := filepath.Join(dir, e.Name())
+	switch e.Name() {
+	case lockFile, "lost+found": // A start changes neither.
+		return true
+	case pidFile + ".new", MarkFile + ".new", IdentityFile + ".new":
+		return e.Type().IsRegular() // After a power cut, they can have any content.
+	case pidFile:
+		pid, _ := os.ReadFile(path)
+		return isNumber(string(pid))
+	case MarkFile:
+		_, err := readMark(path)
+		return err == nil
+	case LogDir, LogDir + ".tmp":
+		return e.IsDir() && holdsOnlyNewLog(path)
+	}
+	return false
+}
+
+// holdsOnlyNewLog reports whether dir has no files but those that etcd's library gives a new log.
+func holdsOnlyNewLog(dir string) bool {
+	names := []string{"0000000000000000-0000000000000000.wal", "0" + stagedSuffix}
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		if !e.Type().IsRegular() || !slices.Contains(names, e.Name()) {
+			return false
+		}
+	}
+	// Another process may just have renamed dir. The lock reports that conflict.
+	return err == nil || errors.Is(err, fs.ErrNotExist)
+}
+
+func isNumber(s string) bool {
+	_, err := strconv.ParseUint(s, 10, 64)
+	return err == nil
 }

@@ -174,7 +174,7 @@ func storedFiles(t *testing.T, dir string) []string {
 }
 
 func logFiles(t *testing.T, dir string) []string {
-	paths, err := listFiles(filepath.Join(dir, LogDir), ".wal")
+	paths, err := filepath.Glob(filepath.Join(dir, LogDir, "*.wal"))
 	must(t, err)
 	return paths
 }

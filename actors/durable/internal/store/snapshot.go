@@ -11,6 +11,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -81,15 +82,16 @@ func snapshotPath(dir string, index uint64) string {
 // listSnapshots returns the paths of the snapshots in dir, oldest first.
 func listSnapshots(dir string) ([]string, error) { return listFiles(dir, snapshotSuffix) }
 
-// listFiles returns the sorted paths of the files in dir that have a suffix. The directory need not
-// exist.
+// listFiles returns the sorted paths of the files in dir whose names are a number and a suffix. Any
+// other file is a user's, and must not be deleted. The directory need not exist.
 func listFiles(dir, suffix string) (paths []string, err error) {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	for _, e := range entries {
-		if filepath.Ext(e.Name()) == suffix {
+		stem, hasSuffix := strings.CutSuffix(e.Name(), suffix)
+		if hasSuffix && isNumber(stem) {
 			paths = append(paths, filepath.Join(dir, e.Name()))
 		}
 	}

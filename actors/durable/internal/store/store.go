@@ -208,6 +208,11 @@ func (s *Store) snapshotDir() string { return filepath.Join(s.dir, SnapshotDir) 
 // then stop using the store.
 func (s *Store) Failed() <-chan error { return s.janitorErr }
 
+// CheckNotMoved returns an error if the directory has been moved, replaced or emptied. Call it
+// before changing a file by its path, which may now lead into a restored directory. It is safe for
+// concurrent use.
+func (s *Store) CheckNotMoved() error { return s.janitor.checkNotMoved() }
+
 // logError returns err with the name of the log, and remembers that the log has failed.
 func (s *Store) logError(err error) error {
 	if err == nil {
@@ -218,10 +223,18 @@ func (s *Store) logError(err error) error {
 }
 
 // SetIdentity durably replaces the identity. It may run concurrently with the other methods.
-func (s *Store) SetIdentity(id member.Identity) error { return writeIdentity(s.dir, id) }
+func (s *Store) SetIdentity(id member.Identity) error {
+	if err := s.CheckNotMoved(); err != nil {
+		return err
+	}
+	return writeIdentity(s.dir, id)
+}
 
 // RecordRollback durably records why this member must never take part in its cluster again.
 func (s *Store) RecordRollback(reason error) error {
+	if err := s.CheckNotMoved(); err != nil {
+		return err
+	}
 	return files.Replace(filepath.Join(s.dir, rollbackFile), []byte(reason.Error()))
 }
 
@@ -239,6 +252,13 @@ func (s *Store) Newest() Snapshot { return s.snapshot }
 // Save stores Raft's state and appends entries, which may overwrite the end of the log. Either may
 // be empty. Everything but the commit index is durable when Save returns.
 func (s *Store) Save(state *raftpb.HardState, entries []*raftpb.Entry) error {
+	if raft.IsEmptyHardState(state) && len(entries) == 0 {
+		return nil
+	}
+	// Any write can fill the log's file, and the library then creates the next file by its path.
+	if err := s.CheckNotMoved(); err != nil {
+		return err
+	}
 	if len(entries) > 0 {
 		if err := s.prepareOverwrite(entries[0].GetIndex()); err != nil {
 			return s.logError(err)
@@ -288,7 +308,7 @@ func (s *Store) Bootstrap(founders []member.Member, writeState func(io.Writer) e
 }
 
 func (s *Store) stage(at Position, members *member.Table, writeState func(io.Writer) error) (Snapshot, error) {
-	if err := s.janitor.checkNotMoved(); err != nil {
+	if err := s.CheckNotMoved(); err != nil {
 		return Snapshot{}, err
 	}
 	return stageSnapshot(s.snapshotDir(), func(out io.Writer) error {
@@ -348,7 +368,7 @@ func (s *Store) OpenSnapshot(index uint64) (io.ReadCloser, error) {
 // ReceiveSnapshot copies and verifies a snapshot file. It is safe for concurrent use. The caller
 // may pass the result to [Store.Install], and must call its Discard method afterwards.
 func (s *Store) ReceiveSnapshot(in io.Reader) (Snapshot, error) {
-	if err := s.janitor.checkNotMoved(); err != nil {
+	if err := s.CheckNotMoved(); err != nil {
 		return Snapshot{}, err
 	}
 	return stageSnapshot(s.snapshotDir(), func(out io.Writer) error {
