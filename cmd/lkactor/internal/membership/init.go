@@ -102,7 +102,7 @@ does. Later updates keep it.`,
 			if err != nil {
 				return cli.Exitf(cli.ExitUsage, "--members: %w", err)
 			}
-			if err := checkOverlap(previous, s.members); err != nil {
+			if err := s.checkOverlap(previous); err != nil {
 				return cli.Exitf(cli.ExitUsage, "--members: %w", err)
 			}
 			if err := s.checkNoReturn(previous); err != nil {
@@ -279,9 +279,9 @@ func (s *setup) stepsAfterUpdate(previous []member, addsName bool) string {
 		lines = append(lines, "The leader cannot be removed; use 'lkactor cluster transfer-leader' first.")
 	}
 	for _, name := range removed {
-		key := filepath.Join(name, certs.KeyFile)
-		lines = append(lines, "Finally, stop "+name+" and destroy every copy of "+key+
-			", because it can still act as a member.")
+		keys := filepath.Join(name, certs.KeyFile) + " and " + filepath.Join(name, "server.key")
+		lines = append(lines, "Finally, stop "+name+" and destroy every copy of "+keys+
+			", because their holder can still act as a member and collect API keys.")
 	}
 	return strings.Join(lines, "\n")
 }

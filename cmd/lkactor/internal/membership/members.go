@@ -175,23 +175,25 @@ func checkSharedName(name string, members []member) error {
 	return nil
 }
 
-// checkOverlap returns an error if the members that next adds could form a second cluster. New
+// checkOverlap returns an error if the members that s adds could form a second cluster. New
 // members start on empty directories, and refrain from forming a cluster only if a member in their
-// list already has one. The members that next keeps may have lost their disks, and so cannot be
+// list already has one. The members that s keeps may have lost their disks, and so cannot be
 // relied on for that. The members that it drops must therefore be too few to go on as a quorum of
 // the old cluster.
-func checkOverlap(previous, next []member) error {
+func (s *setup) checkOverlap(previous []member) error {
 	kept := 0
-	for _, m := range next {
+	for _, m := range s.members {
 		if slices.Contains(previous, m) {
 			kept++
 		}
 	}
-	addsMembers := kept < len(next)
+	addsMembers := kept < len(s.members)
 	dropped := len(previous) - kept
 	if addsMembers && dropped > len(previous)/2 {
 		return fmt.Errorf("the list drops most of %s, so the new members could form a second cluster; "+
-			"add them first, and remove the old ones in a later update", formatMembers(previous))
+			"add them first, and remove the old ones in a later update; if the old members are gone for good or "+
+			"never ran, write the new list to %s, try again, and copy each member's files to it, including %s",
+			formatMembers(previous), s.adminPath(membersFile), memberEnvFile)
 	}
 	return nil
 }
