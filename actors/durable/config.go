@@ -48,7 +48,7 @@ type Config struct {
 	// 512 MiB or a quarter of its size free, whichever is less.
 	HistoryMaxBytes int64
 	// Skip lists log entries that are not applied because they make the engine panic. It must be
-	// the same on all members.
+	// the same on all members. Clear it after a [Restore], which begins a new log.
 	Skip []Skip
 
 	// Tests use these to control the disk; see store.Options and node.Config.
