@@ -198,7 +198,7 @@ func TestGuides(t *testing.T) {
 		withOutput int
 	}{
 		// The tests in recipes_test.go run the blocks that need a job's script or a crontab.
-		{name: "shell", exclude: `\./(train|migrate)|pause\.env`, blocks: 4, withOutput: 1},
+		{name: "shell", exclude: `\./(train|migrate|export)|pause\.env`, blocks: 4, withOutput: 1},
 		// TestDocumentPictures draws the timeline.
 		{name: "replay", exclude: "--format svg", blocks: 1, withOutput: 1},
 		// The first block with --latest depends on pauses. TestGuideRollsBack runs the others.

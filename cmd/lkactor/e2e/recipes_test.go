@@ -119,6 +119,13 @@ func TestRecipePausesCronJob(t *testing.T) {
 	cron.run(cron.command, 0, "^ran\n$")
 }
 
+func TestRecipeWaitsForBackgroundProcess(t *testing.T) {
+	sh, _ := newServer(t)
+	// This xz takes longer than a leftover process may.
+	sh.run("echo 'cat; sleep 1.5; echo end' >xz; echo 'echo row' >export; chmod +x xz export", 0, "")
+	sh.run("PATH=$PWD:$PATH\n"+recipe(t, "mkfifo")+"cat rows.csv copy.xz", 0, "^row\nrow\nend\n$")
+}
+
 func TestRecipeAssignsGPUs(t *testing.T) {
 	sh, _ := newServer(t)
 	sh.run(`echo 'echo "GPU $CUDA_VISIBLE_DEVICES"; cat' >train; chmod +x train`, 0, "")

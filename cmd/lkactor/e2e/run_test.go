@@ -173,5 +173,23 @@ func TestRunSendsOneSIGTERM(t *testing.T) {
 func TestForkingLeftoverIsKilled(t *testing.T) {
 	sh, _ := newServer(t)
 	sh.write("hop", `trap "" TERM; sh hop &`)
-	sh.run("lkactor run --ttl 6s --lock a -- sh hop", 0, "^$")
+	sh.run("lkactor run --ttl 6s --lock a -- sh hop", 0, "^lkactor: stopped the processes that sh left running.*\n$")
+}
+
+func TestReportOfLeftoversKeepsTheExitCodeAndNeverBlocks(t *testing.T) {
+	sh, _ := newServer(t)
+	sh.fullPipe("pipe")
+	sh.write("job", "sleep 1000 & exit 3")
+	outputs := make(map[*process]string)
+	for _, command := range []string{"lkactor run --shared-lock a -- sh job", "lkactor guard -- sh job"} {
+		working := sh.start(command)
+		outputs[working] = "left running"
+		blocked := sh.start(command + " 2>pipe")
+		outputs[blocked] = "^$"
+		broken := sh.start("bash -o pipefail -c '" + command + " 2>&1 | true'")
+		outputs[broken] = "^$"
+	}
+	for p, output := range outputs {
+		p.exits(3, output)
+	}
 }

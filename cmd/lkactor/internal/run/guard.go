@@ -5,6 +5,7 @@ package run
 import (
 	"context"
 	"errors"
+	"io"
 	"os"
 	"time"
 
@@ -50,7 +51,7 @@ after it was told to stop, because its work may be incomplete.`,
 			if err := checkGuard(); err != nil {
 				return err
 			}
-			return runGuarded(cmd.Context(), args, grace)
+			return runGuarded(cmd.Context(), args, grace, cmd.ErrOrStderr())
 		},
 	}
 	cmd.Flags().DurationVar(&grace, "grace", defaultGrace, "`TIME` from SIGTERM to SIGKILL")
@@ -59,11 +60,13 @@ after it was told to stop, because its work may be incomplete.`,
 }
 
 // runGuarded runs a job under the locks of the parent process.
-func runGuarded(ctx context.Context, command []string, grace time.Duration) error {
+func runGuarded(ctx context.Context, command []string, grace time.Duration, stderr io.Writer) error {
 	ctx, signals := guard.CatchSignals(ctx)
 	defer signals.Restore()
 	job := guard.Job{Args: command, Env: os.Environ(), Lost: parentExit(), Grace: grace}
 	result, err := job.Run(ctx, signals)
+	// The parent keeps its locks until this process exits, so the message must not block.
+	reportLeftovers(newNoticeWriter(stderr), command, result)
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return exitBySignal(interruption(ctx, signals))

@@ -125,7 +125,9 @@ func defaultSessionName(command string) string {
 func (r *runFlags) run(ctx context.Context, command []string, stderr io.Writer) error {
 	ctx, signals := guard.CatchSignals(ctx)
 	defer signals.Restore() // the caller may block while it prints the error
-	result, started, err := r.runJob(ctx, signals, command, newNoticeWriter(stderr))
+	notices := newNoticeWriter(stderr)
+	result, started, err := r.runJob(ctx, signals, command, notices)
+	reportLeftovers(notices, command, result)
 	if err != nil && !started && ctx.Err() != nil {
 		return exitBySignal(interruption(ctx, signals))
 	}
@@ -133,6 +135,16 @@ func (r *runFlags) run(ctx context.Context, command []string, stderr io.Writer) 
 		return err
 	}
 	return exitAsCommand(command, result)
+}
+
+// reportLeftovers says so if the guard has stopped processes that the command left behind. That is
+// not an error, because they may be harmless agents.
+func reportLeftovers(notices noticeWriter, command []string, result guard.Result) {
+	aborted := result.Interrupted && result.Code != 0 // the caller wanted the whole job stopped
+	if result.StoppedLeftovers && !aborted {
+		cli.PrintLine(notices, fmt.Sprintf("lkactor: stopped the processes that %s left running; "+
+			"make it wait for them, or stop them, before it exits", command[0]))
+	}
 }
 
 // exitAsCommand returns the error that gives this process the exit code of the job's command. If a

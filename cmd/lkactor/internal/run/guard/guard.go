@@ -268,6 +268,9 @@ func (g *guard) enforce(now time.Duration) {
 		grace := min(2*g.grace, leftoverGrace)
 		killAt = min(killAt, g.exitedAt+leftoverDelay+grace)
 	}
+	if now >= termAt && !g.result.Lost {
+		g.result.StoppedLeftovers = true
+	}
 	switch {
 	case now >= killAt:
 		if g.exitedAt == 0 {

@@ -107,6 +107,9 @@ type Result struct {
 	// Interrupted reports whether the wrapper or its process group was told to stop while the job
 	// ran.
 	Interrupted bool
+	// StoppedLeftovers reports whether the job's main process ended before the guard had to stop it,
+	// and left processes behind that the guard then stopped.
+	StoppedLeftovers bool
 	// StartError is empty unless the job never started.
 	StartError string
 }
