@@ -126,7 +126,7 @@ def decorate(
         try:
             async with block as leases:
                 with _exposing(leases):
-                    return await function(*args, **kwargs)
+                    return _awaited(function, await function(*args, **kwargs))
         except AlreadyDoneError as e:
             if leases is not None:
                 raise
@@ -192,12 +192,24 @@ def _exposing(leases: dict[str, Lease]) -> Iterator[None]:
             _leases.reset(token)
 
 
+def _awaited(function: object, result: R) -> R:
+    """Return the result of an async function, unless it is a coroutine that was never awaited."""
+    if inspect.iscoroutine(result):
+        result.close()
+        raise TypeError(
+            f"{getattr(function, '__qualname__', function)} returns a coroutine, which would run after its "
+            "locks are released; write 'return await' instead of 'return'"
+        )
+    return result
+
+
 def _finished(function: object, result: R) -> R:
     """Return result, unless it is work that another decorator has disguised as a plain function."""
     if inspect.iscoroutine(result):
         result.close()
         raise _runs_later(function)
-    generator = getattr(result, "gen", result)  # contextmanager and asynccontextmanager wrap one
+    # contextmanager and asynccontextmanager wrap a generator. getattr could run the result's code.
+    generator = inspect.getattr_static(result, "gen", result)
     if inspect.isawaitable(result) or inspect.isgenerator(generator) or inspect.isasyncgen(generator):
         raise _runs_later(function)
     return result

@@ -154,6 +154,36 @@ def test_fixture_applies_to_a_client_that_is_passed_to_an_older_pool(request):
         assert [pool.apply(token, [client, "a"]), token(client, "a")] == [1, 2]
 
 
+def test_async_job_may_return_a_task_or_future_but_no_coroutine(lkactor_server):
+    @client.with_lock("a", once=lambda result: "v")
+    async def forgetful(result):
+        return result
+
+    @client.with_lock("a")
+    async def job(result):
+        return result
+
+    async def main():
+        with pytest.raises(TypeError, match="forgetful returns a coroutine.*await"):
+            await forgetful(asyncio.sleep(0))
+        for result in asyncio.create_task(asyncio.sleep(0)), asyncio.Future(), (row for row in [1]):
+            assert await job(result) is result
+
+    asyncio.run(main())
+    assert client.read("a", "lkactor.once") is None
+
+
+def test_attributes_of_a_result_are_not_evaluated(lkactor_server):
+    class Stats(dict):
+        __getattr__ = dict.__getitem__
+
+    class Population:
+        gen = property(lambda self: 1 / 0)
+
+    for result in Stats(rows=1), Population():
+        assert client.with_lock("a")(lambda: result)() is result
+
+
 def test_mistakes_are_refused(lkactor_server):
     def generator():
         yield
