@@ -1,7 +1,7 @@
 """Opening a session at the service, running its cleanups and warnings, and closing it.
 
 One task of the background thread does all three. The application only waits for it, so a
-KeyboardInterrupt cannot leave a session open.
+KeyboardInterrupt cannot stop any of them halfway.
 
 The warnings come from the watchdog, and are about blocks that keep running after they have lost a
 lease.
@@ -183,8 +183,9 @@ class Lifecycle:
             if request.record:  # otherwise the next holder could repeat the work
                 await request.record.join(wait_in_background)
 
-        # The application waits less long, but a lock should not stay held because of a failover.
-        deadline = now() + max(_cleanup.CLEANUP_TIMEOUT, min(state.ttl, state.connect_timeout))
+        # The application waits less long, but the service can keep a session through an outage,
+        # and would then block its locks for a whole TTL (E5).
+        deadline = now() + max(_cleanup.CLEANUP_TIMEOUT, state.ttl)
         try:
             # End the unused leases first. CloseSession would leave their min_hold in force, and the
             # locks would stay unavailable although no work was done (N10).

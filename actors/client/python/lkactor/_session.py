@@ -10,7 +10,8 @@ The parts of a session each have a module, and own their state:
     _watchdog        warning about blocks that do not stop   the background thread
 
 Read _request first. It explains how the threads divide the work, so that KeyboardInterrupt cannot
-leave a lock held.
+stop a release halfway. If it arrives just as a block begins or ends, the release has to wait until
+the block is garbage, which the last traceback of an interactive prompt prevents.
 """
 
 import logging
@@ -134,8 +135,7 @@ class Session:
     ) -> None:
         """Check that a block which ended normally has held its locks, and record its success."""
         held = unreleased(leases)
-        for lease in held:
-            lease.check()
+        self._state.check_leases(held)
         for request, lease in zip(requests, leases):
             once = request.locks[request.lock].once
             if once:

@@ -170,6 +170,14 @@ class SessionState:
                     request.lease.check()
             _request.in_use.update(requests)
 
+    def check_leases(self, leases: Collection[Lease]) -> None:
+        """Raise LeaseLostError if one of the leases of a block that has ended was lost."""
+        # A close stops the leases one at a time, under the mutex. This block may have ended only
+        # because the block that supplies its input was stopped first.
+        with self._mutex:
+            for lease in leases:
+                lease.check()
+
     def finish(self, requests: Collection[Request]) -> None:
         """Stop the leases of requests that are done, and have the background thread clean up."""
         _request.acquiring.difference_update(requests)
@@ -263,7 +271,9 @@ class SessionState:
         stopped = await self._wait(wait, lambda: not running(), now() + STOP_TIMEOUT)
         if not stopped:
             return False
-        self.stopping = False
+        with self._mutex:  # in one step, so that no waiting block starts in between
+            self.stopping = False
+            self.end(CLOSED)
         return True
 
     def end(self, loss: Loss) -> None:

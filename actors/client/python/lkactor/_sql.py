@@ -95,7 +95,9 @@ def _scope_and_token(lease: Lease | tuple[str, int]) -> tuple[str, int]:
 
 
 def _is_sqlite(connection: Any) -> bool:
-    return "sqlite3" in sys.modules and isinstance(connection, sys.modules["sqlite3"].Connection)
+    # The class is also missing while another thread is still importing sqlite3.
+    connection_type = getattr(sys.modules.get("sqlite3"), "Connection", None)
+    return connection_type is not None and isinstance(connection, connection_type)
 
 
 def _is_synchronous_psycopg(connection: Any) -> bool:

@@ -141,9 +141,11 @@ def _current_call(thread: object) -> object:
 
 
 def _current_task() -> Any:
+    # The function is also missing while another thread is still importing asyncio.
+    current_task = getattr(sys.modules.get("asyncio"), "current_task", None)
     try:
-        return sys.modules["asyncio"].current_task()
-    except (KeyError, RuntimeError):  # asyncio is not in use on this thread
+        return current_task() if current_task else None
+    except RuntimeError:  # asyncio is not in use on this thread
         return None
 
 

@@ -310,6 +310,7 @@ def test_long_wait_names_the_current_holder(server, client, caplog, suspend, mon
     eventually(lambda: caplog.messages)
     second.result().release()
     assert third.result(TIMEOUT) == 3
+    eventually(lambda: "acquired lock 'a'" in caplog.text)
     waiting, granted = caplog.messages
     assert waiting.startswith("waiting: lock 'a' is held by 'second' (token 2, host ")
     assert re.fullmatch(r"acquired lock 'a' after 6\d\d\.\d s, with token 3", granted)
@@ -328,4 +329,4 @@ def test_wait_behind_another_thread_of_the_session_is_logged(server, client, cap
                 eventually(lambda: "waiting: lock 'b': an earlier request of this session" in caplog.text)
             eventually(lambda: "waiting: lock 'b' is held by" in caplog.text)
         assert (first.result(TIMEOUT), second.result(TIMEOUT)) == (2, 2)
-    assert "acquired lock 'b'" in caplog.text
+    eventually(lambda: "acquired lock 'b'" in caplog.text)

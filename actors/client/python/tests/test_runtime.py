@@ -5,7 +5,7 @@ import logging
 import threading
 
 import pytest
-from harness import TIMEOUT, Job, background, eventually
+from harness import TIMEOUT, Job, background, eventually, token
 from simulation import START, simulated
 
 import lkactor
@@ -104,6 +104,28 @@ def test_blocked_log_handler_delays_nobody_and_keeps_the_newest_records(monkeypa
     resume.set()
     eventually(lambda: messages[-1] == "10000")
     assert messages[1:] == [str(i) for i in range(1, 10_001)]
+
+
+def test_blocked_report_of_a_wait_does_not_hold_up_the_job(client, caplog, monkeypatch):
+    def block(record):
+        if record.getMessage().startswith(("waiting", "acquired")):
+            blocked.set()
+            resume.wait()
+        return True
+
+    blocked = threading.Event()
+    resume = threading.Event()
+    monkeypatch.setattr("lkactor._acquire.REPORT_WAIT_AFTER", 0)
+    monkeypatch.setattr(logging.getLogger("lkactor"), "filters", [block])
+    caplog.set_level(logging.INFO, "lkactor")
+    try:
+        with client.lock("a"):
+            waiter = background(token, client, "a")
+            assert blocked.wait(TIMEOUT)
+        assert waiter.result(TIMEOUT) == 2
+    finally:
+        resume.set()
+    eventually(lambda: "acquired lock 'a'" in caplog.text)
 
 
 def test_forked_child_logs_only_its_own_records():

@@ -7,7 +7,7 @@ import os
 import pickle
 import socket
 import sys
-from types import SimpleNamespace
+from types import ModuleType, SimpleNamespace
 
 import pytest
 from simulation import NEVER, Late, Reject, about, simulated, status
@@ -167,6 +167,13 @@ def test_lock_named_twice_in_different_ways_is_refused(sim, client, first, secon
 def test_lock_all_takes_only_a_list_of_locks(client, session, locks):
     pytest.raises(TypeError, client.lock_all, locks)
     pytest.raises(TypeError, session.lock_all, locks)
+
+
+@pytest.mark.parametrize("module", ["asyncio", "gevent.monkey"])
+def test_job_runs_while_another_thread_imports_a_module(client, monkeypatch, module):
+    with monkeypatch.context() as patch:
+        patch.setitem(sys.modules, module, ModuleType(module))
+        assert enter(client.lock("a")).token == 1
 
 
 def test_block_cannot_be_used_twice(client):
@@ -734,6 +741,16 @@ def test_interrupt_during_an_outage_gives_up_after_six_seconds_but_the_close_goe
     assert sim.bodies("CloseSession") == [{"sessionId": "1"}]
 
 
+@pytest.mark.parametrize("outage, closes", [(290, 1), (301, 0)])
+def test_close_goes_on_for_one_ttl(sim, outage, closes):
+    with sim.client(ttl=300, connect_timeout=5).lock("a"):
+        sim.down.add("a")
+    sim.run(outage - sim.time)
+    sim.down.clear()
+    sim.run(10)
+    assert len(sim.bodies("CloseSession")) == closes
+
+
 def test_close_that_fails_is_logged_and_no_error(sim, client, caplog):
     with client.lock("a"):
         sim.down.add("a")
@@ -791,6 +808,16 @@ def test_session_keeps_the_locks_of_a_block_that_does_not_end(sim, client):
     sim.run(2 * TTL)
     assert methods(sim) == ["OpenSession", "Acquire", "Acquire", "CancelAcquire", "KeepAlive"]
     pytest.raises(lkactor.LeaseLostError, block.__exit__, None, None, None).match("session was closed")
+
+
+def test_no_block_starts_once_a_close_has_waited_for_the_others(sim, session):
+    async def end_block(flag, deadline):
+        pytest.raises(lkactor.LeaseLostError, block.__exit__, None, None, None)
+
+    block = session.lock("a")
+    block.__enter__()
+    assert simulated._clock.run(session._state.stop_blocks(end_block, simulated._tasks.NOBODY))
+    pytest.raises(lkactor.SessionEndedError, enter, session.lock("b"))
 
 
 def test_ended_session_sends_nothing_but_the_close(sim, session):

@@ -5,6 +5,7 @@ import pickle
 import subprocess
 import threading
 from collections import Counter
+from concurrent import futures
 
 import pytest
 from harness import LONG_TTL, TIMEOUT, Job, background, eventually, token
@@ -94,6 +95,28 @@ def test_a_job_that_has_lost_a_lease_records_nothing(client, lost):
     with pytest.raises(lkactor.LeaseLostError), client.lock_all([lkactor.Lock("a", once="v"), "b"]) as leases:
         leases[lost].lost.set()
     assert outcome(client, once="v") == "ran"
+
+
+def test_a_block_that_ends_because_a_close_has_stopped_another_records_nothing(client):
+    def consume():
+        with session.lock("a", once="v"):
+            consuming.set()
+            input_ended.wait(TIMEOUT)
+
+    def end_input():
+        input_ended.set()
+        futures.wait([consumer], 0.2)  # the close has yet to reach the consumer's lease
+
+    consuming = threading.Event()
+    input_ended = threading.Event()
+    with client.session() as session:
+        producer = session.lock("input")
+        producer.__enter__()._stopped.subscribe(end_input)
+        consumer = background(consume)
+        assert consuming.wait(TIMEOUT)
+    pytest.raises(lkactor.LeaseLostError, producer.__exit__, None, None, None)
+    assert isinstance(consumer.exception(TIMEOUT), lkactor.LeaseLostError)
+    assert client.read("a", "lkactor.once") is None
 
 
 def test_once_keeps_the_last_thousand_values(client):

@@ -2,6 +2,7 @@ import signal
 import sqlite3
 import sys
 from contextlib import ExitStack, closing
+from types import ModuleType
 
 import psycopg
 import psycopg2
@@ -266,3 +267,11 @@ def test_jobs_create_the_table_concurrently(url):
         eventually(lambda: first.execute("SELECT 1 FROM pg_locks WHERE NOT granted").fetchone())
         first.commit()
         creator.result(TIMEOUT)
+
+
+def test_postgresql_is_fenced_while_another_thread_imports_sqlite3(url, monkeypatch):
+    monkeypatch.setitem(sys.modules, "sqlite3", ModuleType("sqlite3"))
+    with psycopg.connect(url) as conn:
+        lkactor.create_fence_table(conn)
+        with lkactor.fenced(conn, ("a", 1)):
+            assert conn.execute("SELECT token FROM lkactor_fence").fetchall() == [(1,)]
