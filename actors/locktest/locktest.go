@@ -68,6 +68,9 @@ func Run(t *testing.T, test func(t *testing.T, env *Env)) {
 // that open later, until [Env.Reconnect]. The engine expires such a session after its TTL. The test
 // fails if no session ever has that name.
 //
+// Jobs join a lock's queue in order, so a job that is disconnected before it has a session also
+// delays the later jobs for its lock. To avoid that, disconnect it once its work has begun.
+//
 // A disconnected job is not frozen: its timers still cancel the contexts of its leases in time. To
 // test fencing, use a job that ignores its context. Calls that need no session, such as
 // [client.Client.Write], are never lost.
