@@ -32,14 +32,14 @@ func (p *Publisher) Directory(
 // Publish is like [Publisher.Directory], but copies an existing file or directory. Files keep their
 // permission bits, subject to the umask. For a single file, name links directly to the copy.
 //
-// It returns [fence.ErrInvalid] if name leads to the source itself.
+// It returns [fence.ErrInvalid] if the source is name itself, or lies inside it.
 func (p *Publisher) Publish(
 	ctx context.Context, scope string, token fence.Token, name string, src *fence.Source,
 ) (fence.Publication, error) {
 	files := src.Files()
-	if files.IsAt(filepath.Join(p.root, name)) {
-		return fence.Publication{}, fmt.Errorf("%w: the source is also the destination, so the next job would "+
-			"write into a published version; write the output to another path", fence.ErrInvalid)
+	if files.IsWithin(filepath.Join(p.root, name)) {
+		return fence.Publication{}, fmt.Errorf("%w: the source is the destination or lies inside it, so jobs "+
+			"would write into a published version; write the output to another path", fence.ErrInvalid)
 	}
 	return p.publishVersion(ctx, scope, token, name, files.FileName(), func(dir string) error {
 		return files.Copy(ctx, func(_ context.Context, file string, perm fs.FileMode, data *io.SectionReader) error {

@@ -85,11 +85,21 @@ func New(path string) (*Source, error) {
 // FileName returns the base name of the source if it is a single file, and "" for a directory.
 func (s *Source) FileName() string { return s.name }
 
-// IsAt reports whether path leads to the source itself, directly or through symbolic links.
-func (s *Source) IsAt(path string) bool {
-	own, ownErr := os.Stat(s.path)
-	other, otherErr := os.Stat(path)
-	return ownErr == nil && otherErr == nil && os.SameFile(own, other)
+// IsWithin reports whether path leads to the source or to a directory that contains it, directly or
+// through symbolic links.
+func (s *Source) IsWithin(path string) bool {
+	target, err := os.Stat(path)
+	if err != nil {
+		return false
+	}
+	for own := s.path; ; own = filepath.Dir(own) {
+		if info, err := os.Stat(own); err == nil && os.SameFile(info, target) {
+			return true
+		}
+		if filepath.Dir(own) == own {
+			return false
+		}
+	}
 }
 
 // Progress returns the number of bytes read so far and the total size. Bytes that a retry reads

@@ -3,6 +3,7 @@ package publish
 import (
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -78,11 +79,10 @@ func (p *publishFlags) run(cmd *cobra.Command, source, target string) error {
 	if err != nil {
 		return cli.Exitf(cli.ExitData, "invalid source: %w", err)
 	}
-	// To cp, a final slash means "into this directory", but a publication replaces all of DEST.
-	namesDirectory := strings.HasSuffix(filepath.ToSlash(target), "/")
-	if namesDirectory && src.Files().FileName() != "" {
-		return cli.Exitf(cli.ExitUsage, "the file %s would replace everything in %s\nTo add it, publish a directory "+
-			"with all the files. To publish only this file, omit the final slash.", source, target)
+	// Here cp would add the file to the directory, but a publication replaces all of DEST.
+	if src.Files().FileName() != "" && namesDirectory(target) {
+		return cli.Exitf(cli.ExitUsage, "the file %s would replace everything in %s\nPublish a directory with all "+
+			"the files, or choose a DEST that is no directory and has no final slash.", source, target)
 	}
 	dest, err := openDestination(ctx, target, p.encryption.sse)
 	if err != nil {
@@ -102,6 +102,12 @@ func (p *publishFlags) run(cmd *cobra.Command, source, target string) error {
 		}
 	}
 	return printPublication(cmd.OutOrStdout(), published, p.json)
+}
+
+// namesDirectory reports whether dest ends in a slash, or leads to a local directory.
+func namesDirectory(dest string) bool {
+	info, err := os.Stat(dest)
+	return strings.HasSuffix(filepath.ToSlash(dest), "/") || err == nil && info.IsDir()
 }
 
 // showProgress updates a progress line until stop is called. It does nothing unless w is a
