@@ -366,3 +366,12 @@ func TestWriteIsSentOnceAfterARefusalAndALateTimer(t *testing.T) {
 		})
 	}
 }
+
+func TestEndpointFailureIsSafeToPrint(t *testing.T) {
+	cfg := Config{Endpoints: []string{"localhost:7411"}}
+	failures := map[string]error{"localhost:7411": errors.New("\x1b[2J\nforged")}
+	const want = `localhost:7411: "\x1b[2J\nforged"`
+	if got := describeEndpoints(cfg, failures, nil); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

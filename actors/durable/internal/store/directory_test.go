@@ -80,3 +80,11 @@ func TestReplacedDirectoryIsNotWritten(t *testing.T) {
 		t.Errorf("the restored directory has changed to %+v", c)
 	}
 }
+
+// While a log is open, etcd's library keeps its next file ready. A crash leaves that file behind.
+func TestNewLogWithSpareFileIsReplaced(t *testing.T) {
+	dir := tempDir(t)
+	reopen(t, dir, Options{}).close()
+	writeFile(t, filepath.Join(dir, LogDir, "0.tmp"), nil)
+	reopen(t, dir, Options{}).close()
+}

@@ -195,13 +195,13 @@ func checkRedundancy(cluster *pb.ClusterStatus) error {
 	for _, m := range cluster.Members {
 		switch {
 		case hasDNSFailure(m):
-			faults = append(faults, fmt.Sprintf("%q is unreachable: %s, or if it is gone for good, run %s",
+			faults = append(faults, fmt.Sprintf("%q is unreachable: %s, or if it is gone for good, run: %s",
 				m.Name, dnsHint, memberCommand("replace", m)))
 		case m.Error != "":
 			faults = append(faults, fmt.Sprintf("%q is unreachable (down, frozen or cut off): start or restart it, "+
-				"check the network, or if it has lost its directory, run %s", m.Name, memberCommand("replace", m)))
+				"check the network, or if it has lost its directory, run: %s", m.Name, memberCommand("replace", m)))
 		case !m.Voter:
-			faults = append(faults, fmt.Sprintf("%q is not a voter yet: unless it is being added now, run %s",
+			faults = append(faults, fmt.Sprintf("%q is not a voter yet: unless it is being added now, run: %s",
 				m.Name, memberCommand("add", m)))
 		case m.Problem != "":
 			faults = append(faults, fmt.Sprintf("%q %s: if that lasts, read its log and check its disk and network",
@@ -209,21 +209,21 @@ func checkRedundancy(cluster *pb.ClusterStatus) error {
 		}
 	}
 	for _, m := range cluster.NotAdded {
-		faults = append(faults, fmt.Sprintf("%q is in --cluster but was never added: start it and run %s",
+		faults = append(faults, fmt.Sprintf("%q is in --cluster but was never added: start it and run: %s",
 			m.Name, memberCommand("add", m)))
 	}
 	if len(faults) == 0 {
 		return nil
 	}
 	return fmt.Errorf("the cluster serves requests, but has lost redundancy; %s",
-		escape.Message(strings.Join(faults, "; ")))
+		escape.Message(strings.Join(faults, "\n")))
 }
 
 // memberCommand returns a command that is safe to paste, whatever the server has reported.
 func memberCommand(action string, m *pb.Member) string {
 	name := cli.ShellWord(m.Name, "NAME")
 	address := cli.ShellWord(m.Address, "ADDRESS")
-	return fmt.Sprintf("'lkactor cluster %s %s %s'", action, name, address)
+	return fmt.Sprintf("lkactor cluster %s %s %s", action, name, address)
 }
 
 func printCluster(out *cli.Reporter, cluster *pb.ClusterStatus) error {

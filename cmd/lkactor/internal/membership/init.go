@@ -232,6 +232,9 @@ func (s *setup) stepsAfterUpdate(previous []member, addsName bool) string {
 		lines = append(lines, "Copy "+memberEnvFile+" too, but only after the other members have been removed.")
 	case !slices.Equal(previous, s.members):
 		lines = append(lines, "The list has changed, so copy "+memberEnvFile+" too, and a new member's whole folder.")
+	default:
+		lines = append(lines, "If you have edited "+s.adminPath(membersFile)+", copy "+memberEnvFile+
+			" too, and point the clients at the new hosts.")
 	}
 	if addsName {
 		lines = append(lines, s.sharedNameStep(previous))
