@@ -149,7 +149,7 @@ func start(system *actor.ActorSystem, config Config) (*Engine, error) {
 		},
 	})
 	if err != nil {
-		log.close()
+		log.queue.Close()
 		return nil, err
 	}
 	e.sequencer = handle

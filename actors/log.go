@@ -1,14 +1,13 @@
 package actors
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
-	"sync/atomic"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/internal/logqueue"
 	"github.com/leasekeeper/lkactor/actors/internal/throttle"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer"
@@ -20,8 +19,6 @@ import (
 // pool's size and rejected requests. Clients can cause these at any rate, so they are throttled.
 
 const (
-	// maxPendingRecords is the number of log records that may wait for a slow handler.
-	maxPendingRecords = 256
 	// Each user's events of one kind are logged once per eventInterval, after a burst of eventBurst.
 	eventInterval = 500 * time.Millisecond
 	eventBurst    = 100
@@ -31,10 +28,8 @@ const (
 // stall the sequencer and make sessions expire.
 type engineLog struct {
 	*slog.Logger
-	out     *slog.Logger // writes directly, bypassing the queue
-	pending chan func()  // nil ends the goroutine
-	dropped atomic.Int64
-	done    chan struct{}
+	out   *slog.Logger // writes directly, bypassing the queue
+	queue *logqueue.Queue
 
 	// These are throttled. Events count per user, so that a flood cannot hide those of others.
 	events        *slog.Logger
@@ -46,37 +41,12 @@ func newEngineLog(out *slog.Logger) *engineLog {
 	if out == nil {
 		out = slog.New(slog.DiscardHandler)
 	}
-	l := &engineLog{
-		out:     out,
-		pending: make(chan func(), maxPendingRecords),
-		done:    make(chan struct{}),
-	}
-	l.Logger = slog.New(asyncHandler{out.Handler(), l})
+	queue := logqueue.New(0)
+	l := &engineLog{Logger: queue.Logger(out), out: out, queue: queue}
 	l.events = throttle.Logger(l.Logger, throttle.Config{Burst: eventBurst, Interval: eventInterval, Per: "user"})
 	l.interventions = throttle.Logger(l.Logger, throttle.Config{Burst: eventBurst, Interval: eventInterval, Per: "by"})
 	l.rejections = throttle.Logger(l.Logger, throttle.Config{Burst: 1, Interval: time.Second})
-	go l.writePending(out)
 	return l
-}
-
-// writePending runs the queued writes until it receives nil, and reports dropped records to out.
-func (l *engineLog) writePending(out *slog.Logger) {
-	defer close(l.done)
-	for write := range l.pending {
-		if write == nil {
-			return
-		}
-		write()
-		if dropped := l.dropped.Swap(0); dropped > 0 {
-			out.Warn("dropped log records", "count", dropped)
-		}
-	}
-}
-
-// close waits until the pending records are written. Later records are discarded.
-func (l *engineLog) close() {
-	l.pending <- nil
-	<-l.done
 }
 
 // event logs the events that an operator may need to know about. For an expiry, silence is how long
@@ -135,7 +105,7 @@ func (l *engineLog) limit(user string, err error) {
 // stopped closes the log and writes its final record. The record bypasses the queue so that it is
 // never dropped.
 func (l *engineLog) stopped(err error) {
-	l.close()
+	l.queue.Close()
 	if p, ok := errors.AsType[*sequencer.PanicError](err); ok {
 		l.out.Error("engine failed", "error", err, "stack", string(p.Stack))
 	} else if err != nil {
@@ -143,28 +113,4 @@ func (l *engineLog) stopped(err error) {
 	} else {
 		l.out.Info("engine stopped")
 	}
-}
-
-// An asyncHandler passes records to its Handler through the queue of an engineLog.
-type asyncHandler struct {
-	slog.Handler
-	log *engineLog
-}
-
-func (h asyncHandler) Handle(ctx context.Context, r slog.Record) error {
-	r = r.Clone()
-	select {
-	case h.log.pending <- func() { _ = h.Handler.Handle(ctx, r) }:
-	default:
-		h.log.dropped.Add(1)
-	}
-	return nil
-}
-
-func (h asyncHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return asyncHandler{h.Handler.WithAttrs(attrs), h.log}
-}
-
-func (h asyncHandler) WithGroup(name string) slog.Handler {
-	return asyncHandler{h.Handler.WithGroup(name), h.log}
 }

@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -154,11 +155,25 @@ func (s *Session) acquire(ctx context.Context, a *acquisition) ([]*Lease, error)
 	defer s.recordWait(time.Now()) // only from here, so that concurrent calls count once
 
 	leases, last, err := s.awaitGrant(ctx, a)
-	a.leaveQueue(leases)
 	if err != nil {
-		return nil, a.failure(last, err)
+		err = a.failure(last, err)
 	}
-	return leases, nil
+	if errors.Is(err, ErrRevoked) && !isContextError(err) {
+		s.mu.Lock()
+		s.stopJob(err)
+		s.mu.Unlock()
+	}
+
+	// If the function of OnWait panics, the caller never gets the leases and cannot release them.
+	notified := false
+	defer func() {
+		if !notified {
+			_ = s.abandonAll(canceledContext(), leases)
+		}
+	}()
+	a.leaveQueue(leases)
+	notified = true
+	return leases, err
 }
 
 // heldMode returns the mode of the session's lease on lock, or zero if it knows of none.

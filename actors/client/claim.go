@@ -22,7 +22,7 @@ type Claim struct {
 }
 
 // Lock returns a claim on the named lock, for the Locks of a [Job]. The options apply to this lock
-// only. Without any, the claim is exclusive.
+// only, except for [NoWait]. Without any, the claim is exclusive.
 func Lock(name string, opts ...Option) Claim {
 	c := Claim{lock: name}
 	for _, opt := range opts {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/client/transport"
 	"github.com/leasekeeper/lkactor/actors/internal/backlog"
+	"github.com/leasekeeper/lkactor/actors/internal/logqueue"
 	"github.com/leasekeeper/lkactor/actors/internal/throttle"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -48,10 +49,19 @@ const (
 	logInterval = time.Second
 )
 
+const (
+	// logPatience is how long the client waits for a record to be written. It logs while it holds
+	// its mutexes, so a handler that stalled for longer would keep jobs from learning of a loss.
+	logPatience = 50 * time.Millisecond
+	// logFlushTimeout is how long Close waits for the remaining records.
+	logFlushTimeout = time.Second
+)
+
 // limits keep thousands of jobs from overwhelming the service or the log. Copies share their state.
 type limits struct {
-	log     *slog.Logger
-	backlog *backlog.Backlog
+	log      *slog.Logger
+	logQueue *logqueue.Queue // carries the records of log, and those of each Job.Logger
+	backlog  *backlog.Backlog
 	// keepAlives is a semaphore that limits the keepalives in progress. When the service falls
 	// behind, further sessions wait here in order, instead of timing out in a queue and retrying.
 	keepAlives chan struct{}
@@ -66,8 +76,10 @@ func newLimits(log *slog.Logger) limits {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
+	queue := logqueue.New(logPatience)
 	return limits{
-		log:        throttle.Logger(log, throttle.Config{Burst: logBurst, Interval: logInterval}),
+		log:        throttle.Logger(queue.Logger(log), throttle.Config{Burst: logBurst, Interval: logInterval}),
+		logQueue:   queue,
 		backlog:    backlog.New(),
 		keepAlives: make(chan struct{}, maxKeepAlives),
 		resends:    make(chan struct{}, maxResends),
@@ -108,10 +120,12 @@ func newClient(t *transport.Client, l limits) *Client {
 	}
 }
 
-// Close closes the client's sessions, as by [Session.Close], and then its connections. It first
-// cancels the work of the running jobs, and waits for it. Pending and later calls fail with
-// [ErrClosed], except that another Close returns the same result. A session that is still being
-// opened holds no lock, and is left to expire.
+// Close closes the client's sessions concurrently, as by [Session.Close], and then its connections.
+// It cancels the work of each running job, and waits up to 5 s for it before it closes that job's
+// session. A session from [Client.NewSession] is closed immediately, even if a job relies on it.
+//
+// Pending and later calls fail with [ErrClosed], except that another Close returns the same result.
+// A session that is still being opened holds no lock, and is left to expire.
 func (c *Client) Close() error { return c.closeOnce.do(c.close) }
 
 func (c *Client) isClosing() bool {
@@ -133,6 +147,7 @@ func (c *Client) close() error {
 	}
 	wg.Wait()
 	c.transport.Close()
+	c.logQueue.Flush(logFlushTimeout)
 	return errors.Join(errs...)
 }
 

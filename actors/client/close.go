@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,7 +39,8 @@ func (s *Session) closeTimeout() time.Duration {
 // Close returns [ErrLeaseLost] if it discovers that a lease which seemed intact was revoked by
 // force. Unlike a release, it can tell, so close the session without releasing its last leases.
 // After any other error, the session expires within its TTL. Close waits at most 5 s for the
-// service. Later calls return the same result.
+// service. The client then goes on trying in the background, for one TTL or until it is closed.
+// Later calls return the same result.
 func (s *Session) Close() error {
 	return s.closeOnce.do(func() error {
 		if err := s.close(); err != nil {
@@ -75,8 +77,34 @@ func (s *Session) beginJob(g *Group) error {
 	if s.closing {
 		return ErrClosed
 	}
+	if err := s.Err(); err != nil {
+		return err
+	}
 	s.running = g
 	return nil
+}
+
+func (s *Session) hasJob() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.running != nil
+}
+
+// stopJob tells the session's job to stop, because of a revocation or a stopped engine. Unlike the
+// loss of a lease, that also reaches a job without leases, and keeps a deadlock victim from
+// starting over. The caller must hold mu.
+func (s *Session) stopJob(cause error) {
+	s.stopCause = cmp.Or(s.stopCause, cause)
+	if s.running != nil {
+		s.running.cancel(cause)
+	}
+}
+
+// jobStopCause returns the first cause that was passed to stopJob, or nil.
+func (s *Session) jobStopCause() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.stopCause
 }
 
 func (s *Session) endJob() {
@@ -89,6 +117,7 @@ func (s *Session) endJob() {
 }
 
 func (s *Session) close() error {
+	defer s.unregister()
 	unverified, expired, idle := s.beginClose()
 	if idle != nil {
 		select {
@@ -104,8 +133,12 @@ func (s *Session) close() error {
 	if !wasOpen {
 		return nil
 	}
-	defer s.unregister()
-	resp, err := s.sendClose(expired)
+	resp, err := s.sendClose(s.closeTimeout(), expired)
+	if errors.Is(err, context.DeadlineExceeded) {
+		// The service can keep a session through an outage, and would then block its locks for a
+		// whole TTL (E5).
+		go func() { _, _ = s.sendClose(s.ttl, expired) }()
+	}
 	if errors.Is(err, ErrSessionNotFound) {
 		err = nil
 	}
@@ -159,8 +192,10 @@ func (s *Session) beginClose() (unverified []*Lease, expired bool, idle <-chan s
 	return unverified, expired, s.idle
 }
 
-func (s *Session) sendClose(expired bool) (*pb.CloseSessionResponse, error) {
-	ctx, cancel := context.WithTimeout(s.client.ctx, s.closeTimeout())
+// sendClose ends the session in the service. It gives up after timeout, or when the client is
+// closed.
+func (s *Session) sendClose(timeout time.Duration, expired bool) (*pb.CloseSessionResponse, error) {
+	ctx, cancel := context.WithTimeout(s.client.ctx, timeout)
 	defer cancel()
 	send := func(req *pb.Request) (transport.Reply, error) {
 		return s.client.transport.NewCall(ctx, req, s.retryAfter()).Run(context.Background())
@@ -171,7 +206,8 @@ func (s *Session) sendClose(expired bool) (*pb.CloseSessionResponse, error) {
 	// (N10). First wait for an acquire that Close has just interrupted, because it adds a cleanup of
 	// its own.
 	select {
-	case s.acquiring <- struct{}{}: // never drained, because the session has ended
+	case s.acquiring <- struct{}{}:
+		defer func() { <-s.acquiring }()
 	case <-ctx.Done():
 	}
 	err := sendAll(s.pendingCleanups(), func(req *pb.Request) error {

@@ -28,8 +28,9 @@ type Config struct {
 	Reload func() (tlsConfig *tls.Config, apiKey string, err error)
 	// Logger, if set, receives reconnections, failing keepalives, lost leases, and a warning if a
 	// TTL is too short for the distance to the service. At level Info, it also receives the holders
-	// of a lock for which an acquire has waited 3 s, and later the grant. Its handler must not block
-	// or call the client.
+	// of a lock for which an acquire has waited 3 s, and later the grant. If its handler stalls,
+	// the client stops waiting for it after 50 ms, and drops records once 256 are pending.
+	// [Client.Close] waits up to 1 s for those.
 	Logger *slog.Logger
 }
 
@@ -67,9 +68,11 @@ func ConfigFromEnv() (Config, error) {
 //
 // The client honors HTTPS_PROXY and the related variables; see [net/http.ProxyFromEnvironment].
 func Dial(ctx context.Context, cfg Config) (*Client, error) {
+	limits := newLimits(cfg.Logger)
+	cfg.Logger = limits.logQueue.Logger(cfg.Logger)
 	t, err := transport.Dialer{}.Dial(ctx, transport.Config(cfg))
 	if err != nil {
 		return nil, err
 	}
-	return newClient(t, newLimits(cfg.Logger)), nil
+	return newClient(t, limits), nil
 }

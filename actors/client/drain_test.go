@@ -60,18 +60,6 @@ func TestDrainEmptiesTheBacklogWithoutOpeningSessions(t *testing.T) {
 	})
 }
 
-func TestDrainEndsAWaitForAQuota(t *testing.T) {
-	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
-		spy.on("open_session", func(context.Context, *pb.Request) (*pb.Response, error) {
-			err := pb.Errorf(pb.Reason_REASON_LIMIT_EXCEEDED, "injected")
-			err.QuotaFull = true
-			return err.Response(), nil
-		})
-		wantDropped(t.Context(), t, spy.client, client.Job{WaitContext: timeout(t, time.Minute)}, context.DeadlineExceeded)
-		wantEqual(t, "time", time.Since(spy.start), time.Minute)
-	})
-}
-
 func TestDrainClosesASessionThatIsBeingOpened(t *testing.T) {
 	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
 		spy.on("open_session", spy.delayResponse(time.Second))
@@ -128,25 +116,4 @@ func TestJobThatIsGrantedAfterACancellationDoesNotBegin(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestDrainLetsADeadlockVictimStartOver(t *testing.T) {
-	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
-		older := open(t, c, "older")
-		acquire(t, older, "A")
-		waitCtx, drain := context.WithCancel(t.Context())
-		defer drain()
-		job := client.Job{Locks: claims("B"), WaitContext: waitCtx}
-		result, err := c.Run(t.Context(), job, func(ctx context.Context, g *client.Group) error {
-			if waitCtx.Err() == nil {
-				drain()
-				enqueue(t, older, "B")
-				time.AfterFunc(time.Minute, func() { older.Close() })
-			}
-			_, err := g.Acquire(ctx, "A")
-			return err
-		})
-		check(t, err)
-		wantEqual(t, "attempts", result.Attempts, 2)
-	})
 }

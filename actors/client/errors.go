@@ -33,14 +33,15 @@ var (
 	// If the lease expired, the message says why it was not extended. Otherwise the error also
 	// matches the cause, such as ErrRevoked or ErrDeadlock.
 	ErrLeaseLost = transport.ErrLeaseLost
-	// ErrRevoked means that an operator revoked a lease or a queued request.
+	// ErrRevoked means that an operator revoked a lease or a queued request. A session that is
+	// ended by force may look as if it had expired, and give ErrSessionNotFound instead.
 	ErrRevoked = errors.New("revoked")
 	// ErrReplaced means that a request with [Latest] was not granted, because a higher version was
 	// queued or had been granted. The message names both versions.
 	ErrReplaced = errors.New("replaced")
 	// ErrNotRecorded means that the work of a job with [Once] returned nil, but may be repeated.
 	// The service rejected the record of its success, that record could not be written within 30 s,
-	// or the work had been canceled.
+	// or the job had been told to stop.
 	ErrNotRecorded = errors.New("could not be recorded")
 	// ErrSessionNotFound means that the session expired or an operator ended it.
 	ErrSessionNotFound = transport.ErrSessionNotFound
@@ -73,6 +74,12 @@ var (
 	errDetached       = fmt.Errorf("session detached: %w", context.Canceled)
 	errReleased       = fmt.Errorf("lease released: %w", context.Canceled)
 )
+
+// isContextError reports whether err comes from a context. It then matches the context's cause too,
+// which may be any error of another job.
+func isContextError(err error) bool {
+	return errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
+}
 
 // fullQuota returns the rejection in err if it says that other sessions fill a quota, and otherwise
 // nil.

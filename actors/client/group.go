@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,6 +21,7 @@ import (
 // the loss.
 type Group struct {
 	session *Session
+	parent  context.Context // the job's
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
 
@@ -33,7 +35,13 @@ type Group struct {
 
 func (s *Session) newGroup(parent context.Context) *Group {
 	ctx, cancel := context.WithCancelCause(withEnclosingSession(parent, s))
-	return &Group{session: s, ctx: ctx, cancel: cancel}
+	return &Group{session: s, parent: parent, ctx: ctx, cancel: cancel}
+}
+
+// err returns why the group has been canceled, or nil. If the job's context is done, the result
+// matches both its error and its cause.
+func (g *Group) err() error {
+	return cmp.Or(timing.ContextError(g.parent), context.Cause(g.ctx))
 }
 
 // Session returns the job's session, for its ID and for [Session.Detach]. The work must not close
@@ -78,17 +86,18 @@ func (g *Group) acquire(ctx context.Context, a *acquisition) ([]*Lease, error) {
 	defer stop()
 	leases, err := g.session.acquire(waitCtx, a)
 	if failure, ok := errors.AsType[*AcquireError](err); ok {
-		canceledByGroup := ctx.Err() == nil && errors.Is(err, context.Canceled)
+		// waitCtx takes only the cause from the group, so it reports even a deadline as Canceled.
+		canceledByGroup := errors.Is(err, context.Canceled) && ctx.Err() != context.Canceled && g.ctx.Err() != nil
 		if canceledByGroup {
-			failure.Err = context.Cause(g.ctx)
-		} else if errors.Is(err, ErrDeadlock) {
+			failure.Err = g.err()
+		} else if errors.Is(err, ErrDeadlock) && !isContextError(err) {
 			g.cancel(err)
 		}
 		return nil, err
 	}
 	if err := g.add(leases); err != nil {
 		_ = g.session.abandonAll(ctx, leases) // continues in the background if it fails
-		return nil, a.failure(nil, err)
+		return nil, a.failure(nil, cmp.Or(g.err(), err))
 	}
 	return leases, nil
 }
@@ -112,10 +121,7 @@ func (g *Group) awaitMargin(ctx context.Context) error {
 			}
 		}
 	}
-	if lost := g.loss(); lost != nil || g.ctx.Err() == nil {
-		return lost
-	}
-	return timing.ContextError(g.ctx)
+	return cmp.Or(g.loss(), g.err())
 }
 
 func (g *Group) setSingle() {
@@ -212,10 +218,13 @@ func (s *Session) cancelLastSet(leases []*Lease) *pb.Request {
 
 // abandonInBackground is like Abandon, but does not wait. The session finishes the releases before
 // its next acquire, or when it closes.
-func (g *Group) abandonInBackground() {
+func (g *Group) abandonInBackground() { _ = g.Abandon(canceledContext()) }
+
+// canceledContext returns a context with which a release continues in the background.
+func canceledContext() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	_ = g.Abandon(ctx)
+	return ctx
 }
 
 // stop cancels the contexts of the group and its leases, and returns the losses so far.
@@ -239,7 +248,7 @@ func (g *Group) loss() error {
 }
 
 // endWork is called when the work has succeeded. It reports whether no lease has been lost so far.
-// If so, a later expiry is not a loss, because the work was protected to its end.
+// If so, a later expiry or shutdown is not a loss, because the work was protected to its end.
 func (g *Group) endWork() bool {
 	g.session.mu.Lock()
 	defer g.session.mu.Unlock()
@@ -251,7 +260,9 @@ func (g *Group) lossLocked() error {
 	var losses []error
 	for _, l := range g.leases {
 		l.checkExpiry()
-		if !g.workEnded || !l.timedOut {
+		// Unlike a revocation, these cannot have ended the lease before the client noticed.
+		wasHeldUntilLost := l.timedOut || errors.Is(l.lost, ErrClosed) || errors.Is(l.lost, ErrStopped)
+		if !g.workEnded || !wasHeldUntilLost {
 			losses = append(losses, l.lost)
 		}
 	}

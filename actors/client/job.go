@@ -15,9 +15,9 @@ type Job struct {
 	// Locks are granted together before the work begins, each with its own options; see [Lock].
 	// Jobs that declare all their locks here cannot deadlock with each other, unless one job's work
 	// waits for another job. The job waits in the queue of one busy lock at a time. It holds none of
-	// its locks meanwhile, unless it has changed queues 16 times or one of the locks has [NoWait],
-	// [MaxQueue] or [Latest]. Identical claims count once, and different claims on one lock are
-	// [ErrInvalidArgument].
+	// its locks meanwhile, unless it has changed queues 16 times or one of the locks has [MaxQueue]
+	// or [Latest]. If one of them has [NoWait], the job waits for none. Identical claims count once,
+	// and different claims on one lock are [ErrInvalidArgument].
 	Locks []Claim
 
 	// Wait limits the time until the work begins, including the time to reach the service. It never
@@ -51,6 +51,12 @@ type Job struct {
 	//
 	// Unstable: it is exported for the lkactor command, and any release may change it.
 	OnLimit func(error)
+
+	// OnPanic, if not nil, turns a panic in the work or in the function of [OnWait] into the job's
+	// error. It is called with the recovered value, on the stack that has panicked.
+	//
+	// Unstable: it is exported for package job, and any release may change it.
+	OnPanic func(value any) error
 }
 
 // A Result describes how a job went. It is valid whether or not the job failed.
@@ -77,8 +83,9 @@ type Result struct {
 }
 
 // Run acquires the locks of job, calls work, and passes the locks on when work returns or panics.
-// The context of work is canceled when ctx is done, a lease is lost or the client is closed. work
-// can acquire further locks through its [Group], and release some early.
+// The context of work is canceled when ctx is done, a lease is lost, the job is revoked, the client
+// is closed or the engine has stopped. work can acquire further locks through its [Group], and
+// release some early. docs/reference/outcomes.md lists the promises about the end of a job.
 //
 // Run calls work again only if work has acquired a further lock, has become a deadlock victim as a
 // result, and has returned an error. Nothing is rolled back, so such work must be safe to repeat.
@@ -101,12 +108,12 @@ type Result struct {
 //   - [context.Canceled] if ctx was canceled;
 //   - the error and cause of job.WaitContext, if that is done;
 //   - [ErrReplaced] if a higher version of [Latest] is waiting or has had the lock;
-//   - [ErrRevoked] if an operator stopped the job;
+//   - [ErrRevoked] if an operator revoked the job, unless that ended its session by force;
 //   - [ErrAlreadyHeld] if ctx is that of another job's work, and that job holds the lock;
 //   - [ErrLimitExceeded] if the locks exceed a limit of the service, or if a quota was still full
 //     when the wait ended. A call inside another job's work ends that wait once no job of the
 //     client has begun or ended for a minute. The error names the limit;
-//   - [ErrInvalidArgument], [ErrClosed] or a rejection by the service, as for any call.
+//   - [ErrInvalidArgument], [ErrClosed], [ErrStopped] or a rejection by the service, as for any call.
 //
 // If ctx carries an OpenTelemetry span, Run adds a child span named "lkactor.wait", which lasts
 // until the work begins. The work's context still has the caller's span.

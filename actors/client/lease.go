@@ -202,6 +202,9 @@ func (l *Lease) ended() {
 	canceledForOtherReason := l.ctx.Err() != nil && !errors.Is(l.lost, ErrRevoked)
 	if canceledForOtherReason && time.Now().Before(l.deadline) {
 		l.session.unreported = l
+		if !l.released {
+			l.session.stopJob(l.lossError(errRevokedByForce))
+		}
 	}
 	l.lose(errRevokedByForce)
 	l.remove()
@@ -214,6 +217,9 @@ func (l *Lease) lose(cause error) {
 	}
 	l.lost = l.lossError(cause)
 	l.stop(l.lost)
+	if errors.Is(cause, ErrRevoked) {
+		l.session.stopJob(l.lost)
+	}
 	if cause != ErrClosed {
 		l.logLoss(cause)
 	}

@@ -25,9 +25,9 @@ func SessionTTL(ttl time.Duration) SessionOption {
 	return func(o *sessionOptions) { o.ttl = ttl }
 }
 
-// Metadata adds labels that appear in lists and events. Every session has the labels "host" and
+// Metadata sets labels that appear in lists and events. Every session has the labels "host" and
 // "pid", which metadata can replace, or remove with an empty value. The limits are 32 labels and
-// 4,096 bytes in total.
+// 4,096 bytes in total. A second Metadata option replaces the first.
 func Metadata(metadata map[string]string) SessionOption {
 	return func(o *sessionOptions) { o.metadata = metadata }
 }
@@ -93,7 +93,8 @@ func Limit(n uint32) Option {
 	}
 }
 
-// NoWait fails with [ErrLocked] instead of waiting.
+// NoWait fails with [ErrLocked] instead of waiting. On one of the Locks of a [Job], it applies to
+// all of them. To wait for another lock, such as a pool, get that lock with [Group.Acquire].
 func NoWait() Option {
 	return func(o *acquireOptions) { o.noWait = true }
 }
@@ -140,8 +141,10 @@ func Latest(version int64) Option {
 
 // Once skips the work, and returns nil, if a job has already succeeded under this lock with the
 // same value, such as a date. The value must be 1 to 64 bytes of UTF-8 without control characters.
-// The work succeeds if it returns nil and no lease is known to be lost. If its context has been
-// canceled by then, it may be incomplete, so the result is [ErrNotRecorded].
+// The work succeeds if it returns nil and no lease is known to be lost. If the job has been told
+// to stop by then, the work may be incomplete, so the result is [ErrNotRecorded]. Goroutines that
+// produce the work's input must therefore run under the work's context.
+// A job that is revoked as its work ends can fail although its success was recorded.
 //
 // If it is retried until it succeeds, the work runs at least once. It runs again only if its
 // success was not recorded (see [ErrNotRecorded]) or the record is gone. A lock keeps its last
@@ -158,14 +161,15 @@ func Once(value string) Option {
 
 // OnWait reports the progress of a request that has to wait. It calls fn when the request joins the
 // queue, when waited reaches 3 s, and then at least every 20 s. In these calls, resp has the
-// holders and a positive Position. When the request leaves the queue, it calls fn once more with a
-// zero Position, and with the Lease if the lock was granted.
+// holders, if any, and a positive Position. When the request leaves the queue, it calls fn once
+// more with a zero Position and no holders, and with the Lease if the lock was granted.
 //
 // A job with several locks waits in one queue at a time, and may return to one. Each call goes to
 // the fn of the lock that it is about, so give the option to all of them. The client learns of a
 // move with its next poll. waited is the job's whole wait so far.
 //
-// fn runs on the goroutine that acquires the lock, and must not block.
+// fn runs on the goroutine that acquires the lock, and must not block. If it panics, the request is
+// withdrawn without leaving a lease or a minimum hold, and the panic continues.
 func OnWait(fn func(lock string, waited time.Duration, resp *AcquireResponse)) Option {
 	return func(o *acquireOptions) { o.onWait = fn }
 }

@@ -61,7 +61,7 @@ func newRunner(ctx context.Context, c *Client, job Job, work func(context.Contex
 	}
 	job.Locks = locks
 	job.Name = cmp.Or(job.Name, filepath.Base(os.Args[0]))
-	job.Logger = cmp.Or(job.Logger, c.log)
+	job.Logger = cmp.Or(c.logQueue.Logger(job.Logger), c.log)
 	if job.WaitContext == nil {
 		job.WaitContext = context.Background()
 	}
@@ -100,19 +100,42 @@ func (c *Client) backlogSpec(ctx context.Context, job *Job) backlog.Spec {
 	return spec
 }
 
+// stopped returns the reason if the job has been told to stop, and otherwise nil. Such a job must
+// not begin or repeat its work, or record it as done. ctx must be the caller's own context.
+//
+// A shutdown reaches jobs one at a time, whether it cancels their contexts or closes their
+// sessions. Another job may therefore have passed a lock to this one, or ended its input, while the
+// context of this job's work is still intact. Only the sources of a stop are reliable.
+func (r *runner) stopped(ctx context.Context) error {
+	switch {
+	case ctx.Err() != nil:
+		return timing.ContextError(ctx)
+	case r.client.isClosing():
+		return ErrClosed
+	case r.session != nil:
+		return r.session.jobStopCause()
+	}
+	return nil
+}
+
+// checkMayBegin returns an error if the job has been told to stop, or its WaitContext is done.
+func (r *runner) checkMayBegin(ctx context.Context) error {
+	return cmp.Or(r.stopped(ctx), timing.ContextError(r.job.WaitContext))
+}
+
 func (r *runner) run(ctx context.Context) (err error) {
 	defer func() {
-		if r.session != nil {
-			err = joinLoss(err, r.closeSession())
-			r.pending.End(r.result.Started)
+		if r.job.OnPanic != nil {
+			if value := recover(); value != nil {
+				err = r.job.OnPanic(value)
+			}
 		}
+		err = r.finish(err)
 	}()
 
 	var interruption error // the deadlock that has left the work unfinished
 	for {
-		endSpan := traceWait(ctx, &r.job)
-		g, err := r.begin(ctx)
-		endSpan(err)
+		g, err := r.beginTraced(ctx)
 		if errors.Is(err, errDone) {
 			r.result.Skipped = true
 			return nil
@@ -123,18 +146,39 @@ func (r *runner) run(ctx context.Context) (err error) {
 
 		r.result.Started = true
 		r.job.WaitContext = context.Background() // work that has begun must be able to start over
-		victim, err := r.perform(g)
+		victim, err := r.perform(ctx, g)
 		if !victim {
 			return err
 		}
 		interruption = context.Cause(g.ctx)
-		if ctx.Err() != nil {
-			return fmt.Errorf("%w (last attempt: %w)", timing.ContextError(ctx), err)
+		if stop := r.stopped(ctx); stop != nil {
+			return fmt.Errorf("%w (last attempt: %w)", stop, err)
 		}
 		g.clearMinHolds() // or the next attempt would wait for them
 		g.abandonInBackground()
 		r.pauseAsVictim(ctx, err)
 	}
+}
+
+// finish closes the job's session, if it has one. It returns err with any revocation that err does
+// not report yet.
+func (r *runner) finish(err error) error {
+	if r.session == nil {
+		return err
+	}
+	if stop := r.session.jobStopCause(); errors.Is(stop, ErrRevoked) && !r.result.Skipped {
+		err = joinLoss(err, stop)
+	}
+	err = joinLoss(err, r.closeSession())
+	r.pending.End(r.result.Started)
+	return err
+}
+
+// beginTraced calls begin inside a span, which ends even if the function of [OnWait] panics.
+func (r *runner) beginTraced(ctx context.Context) (_ *Group, err error) {
+	endSpan := traceWait(ctx, &r.job)
+	defer func() { endSpan(err) }()
+	return r.begin(ctx)
 }
 
 // begin returns a group with all the job's leases, starting over as often as necessary. The caller
@@ -153,11 +197,11 @@ func (r *runner) begin(ctx context.Context) (*Group, error) {
 	for {
 		g, err := r.attempt(ctx, waitCtx, w)
 		if err == nil {
-			w.succeeded(g.Leases())
 			return g, nil
 		}
-		// The cause of ctx may be the loss or deadlock of an enclosing job, so check that first.
-		if waitCtx.Err() != nil {
+		// The cause of ctx may be the loss or deadlock of an enclosing job, so check that first. If
+		// the job has failed for another reason just before a stop, its next attempt reports the stop.
+		if isContextError(err) && cmp.Or(ctx.Err(), waitCtx.Err()) != nil {
 			return nil, w.annotate(err)
 		}
 		if err := timing.ContextError(r.job.WaitContext); err != nil {
@@ -231,8 +275,8 @@ func isExpiry(err error) bool {
 }
 
 // attempt tries once to acquire the job's locks. ctx is for the work, and waitCtx limits this call.
-func (r *runner) attempt(ctx, waitCtx context.Context, w *wait) (*Group, error) {
-	if err := r.checkCanceled(waitCtx); err != nil {
+func (r *runner) attempt(ctx, waitCtx context.Context, w *wait) (granted *Group, _ error) {
+	if err := cmp.Or(r.checkMayBegin(ctx), timing.ContextError(waitCtx)); err != nil {
 		return nil, err
 	}
 	if err := r.ensureSession(waitCtx, w); err != nil {
@@ -246,28 +290,24 @@ func (r *runner) attempt(ctx, waitCtx context.Context, w *wait) (*Group, error) 
 		g.cancel(err)
 		return nil, err
 	}
-	err := r.acquire(waitCtx, g, w)
-	if err == nil {
-		err = g.awaitMargin(waitCtx)
+	defer func() {
+		if granted == nil { // after an error, or a panic in the function of OnWait
+			g.abandonInBackground()
+			r.session.endJob()
+		}
+	}()
+
+	if err := r.acquire(waitCtx, g, w); err != nil {
+		return nil, err
 	}
-	if err == nil {
-		err = r.checkCanceled(ctx)
+	if err := g.awaitMargin(waitCtx); err != nil {
+		return nil, err
 	}
-	if err != nil {
-		g.abandonInBackground()
-		r.session.endJob()
+	w.succeeded(g.Leases()) // before the last check, because logging can take a moment
+	if err := r.checkMayBegin(ctx); err != nil {
 		return nil, err
 	}
 	return g, nil
-}
-
-// checkCanceled returns an error if ctx or the job's WaitContext is done.
-//
-// A cancellation reaches derived contexts one at a time. During a shutdown, a running job can
-// therefore release a lock to this job before this job's own wait is interrupted. Only the caller's
-// contexts show reliably that the work must not begin.
-func (r *runner) checkCanceled(ctx context.Context) error {
-	return cmp.Or(timing.ContextError(ctx), timing.ContextError(r.job.WaitContext))
 }
 
 // acquire adds the job's locks to the empty group g. It asks for all in one request, so that the
@@ -341,7 +381,7 @@ func (r *runner) closeSession() (lost error) {
 
 // perform calls the work, and records its success. It reports whether the work has failed as a
 // deadlock victim. The leases of g are stopped afterwards, but still held.
-func (r *runner) perform(g *Group) (victim bool, err error) {
+func (r *runner) perform(ctx context.Context, g *Group) (victim bool, err error) {
 	defer r.session.endJob()
 	defer func() { err = joinLoss(err, g.stop()) }()
 
@@ -349,13 +389,13 @@ func (r *runner) perform(g *Group) (victim bool, err error) {
 	if err := r.work(g.ctx, g); err != nil {
 		return errors.Is(context.Cause(g.ctx), ErrDeadlock), err
 	}
-	return false, r.record(g)
+	return false, r.record(ctx, g)
 }
 
-// record stores in the service that the work is done for the value of [Once], if the job has one
-// and has lost no lease.
-func (r *runner) record(g *Group) error {
-	interrupted := g.ctx.Err() != nil
+// record stores in the service that the work is done for the value of [Once], if the job has one,
+// has lost no lease and has not been told to stop.
+func (r *runner) record(ctx context.Context, g *Group) error {
+	interrupted := g.ctx.Err() != nil || r.stopped(ctx) != nil
 	leases := g.Leases()
 	i := slices.IndexFunc(leases, func(l *Lease) bool { return l.once != "" })
 	if i >= 0 {
@@ -410,10 +450,12 @@ func afterInterruption(cause, err error) error {
 	return fmt.Errorf("%w; on the next attempt: %w", cause, err)
 }
 
-// joinLoss adds the loss of a lease, if any, to the error of the work done under it.
+// joinLoss adds a loss or revocation, if any, to the error of the work, unless that already reports
+// as much.
 func joinLoss(err, lost error) error {
-	if lost == nil || errors.Is(err, ErrLeaseLost) {
-		return err
+	adds := func(target error) bool { return errors.Is(lost, target) && !errors.Is(err, target) }
+	if adds(ErrLeaseLost) || adds(ErrRevoked) {
+		return errors.Join(err, lost)
 	}
-	return errors.Join(err, lost)
+	return err
 }

@@ -46,6 +46,7 @@ type Session struct {
 	keepAlive keepAliveState
 	closing   bool              // Close or Detach has been called
 	running   *Group            // of the job that uses the session, or nil; see beginJob
+	stopCause error             // see stopJob
 	idle      chan struct{}     // closed when that job ends; set by Close
 	seq       uint64            // of the latest acquire
 	poll      *transport.Call   // the latest acquire's call, while it is running
@@ -171,6 +172,9 @@ func (s *Session) end(cause error) bool {
 		l.lose(cause)
 		l.remove()
 	}
+	if errors.Is(cause, ErrStopped) {
+		s.stopJob(cause)
+	}
 	s.keepAlive.timer.Stop()
 	s.cancel(cause)
 	return true
@@ -211,7 +215,8 @@ func (s *Session) endIfGone(rejection error) {
 		return
 	}
 	wasOpen := s.end(rejection)
-	if wasOpen {
+	// Client.Close must still wait for a running job, which closes the session when it ends.
+	if wasOpen && !s.hasJob() {
 		s.unregister()
 	}
 }

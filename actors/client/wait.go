@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/client/transport"
 	"github.com/leasekeeper/lkactor/actors/internal/backlog"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -114,7 +115,10 @@ func (w *wait) succeeded(leases []*Lease) {
 // that was turned away.
 func (w *wait) annotate(err error) error {
 	o := w.obstacle
-	if !errors.Is(err, context.DeadlineExceeded) || time.Now().After(o.Until) {
+	// The cause of a cancellation can be another job's timeout, as in an errgroup.
+	isCanceled := errors.Is(err, context.Canceled) && !errors.Is(err, transport.ErrDeadline)
+	isTimeout := errors.Is(err, context.DeadlineExceeded) && !isCanceled
+	if !isTimeout || time.Now().After(o.Until) {
 		return err
 	}
 	if failure, ok := errors.AsType[*AcquireError](err); ok {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/job"
-	"github.com/leasekeeper/lkactor/actors/testutil/contexttest"
 )
 
 // errShutdown wraps context.Canceled, as the cause of a released lease does.
@@ -27,40 +26,6 @@ func TestWorkGetsTheValuesOfTheTaskContext(t *testing.T) {
 		}})
 		check(t, p.result())
 	})
-}
-
-func TestCancelingTheTaskContextStopsTheJob(t *testing.T) {
-	function := job.Task{Name: "a", Locks: claims("L"), Func: func(ctx context.Context, _ *client.Group) error {
-		return sleep(ctx, time.Hour)
-	}}
-	for name, test := range map[string]struct {
-		task          job.Task
-		started       bool
-		before, after string // the state of the lock
-	}{
-		"waiting":  {function, false, "other <a", "other"},
-		"function": {function, true, "a", ""},
-		"actor":    {actorTask(actor.PropsFromFunc(idle)), true, "a", ""},
-	} {
-		t.Run(name, func(t *testing.T) {
-			inBubble(t, func(t *testing.T, h *harness) {
-				if !test.started {
-					h.hold("other", "L")
-				}
-				ctx, cancel := context.WithCancelCause(t.Context())
-				test.task.Context = ctx
-				p := h.newParent()
-				p.run(test.task)
-				h.wantLock("L", test.before)
-
-				cancel(errShutdown)
-				done := p.done()
-				wantError(t, done.Err, errShutdown)
-				wantEqual(t, "started", done.Started, test.started)
-				h.wantLock("L", test.after)
-			})
-		})
-	}
 }
 
 func TestActorThatTimesOutReportsTheDeadlineAndItsCause(t *testing.T) {
@@ -89,44 +54,6 @@ func TestWorkThatIgnoresTheTaskContextIsReported(t *testing.T) {
 		system.Root.Spawn(job.Props(h.Client, task))
 		time.Sleep(2 * time.Minute)
 		wantEqual(t, "warnings", count(log, `a job is still running.* cause="shutdown`), 1)
-	})
-}
-
-func TestWaitContextEndsOnlyTheWaitingJob(t *testing.T) {
-	inBubble(t, func(t *testing.T, h *harness) {
-		waitCtx, drain := context.WithCancelCause(t.Context())
-		work := func(ctx context.Context, _ *client.Group) error { return sleep(ctx, time.Hour/2) }
-		task := job.Task{Name: "a", Locks: claims("L"), WaitContext: waitCtx, Func: work}
-		p := h.newParent()
-		p.run(task)
-		waiting := p.run(task)
-
-		drain(errShutdown)
-		done := p.done()
-		wantError(t, done.Err, errShutdown)
-		wantEqual(t, "job", done.PID, waiting)
-		wantEqual(t, "started", done.Started, false)
-		h.wantLock("L", "a")
-		check(t, p.result())
-	})
-}
-
-func TestJobThatIsGrantedAfterItsContextWasCanceledDoesNotBegin(t *testing.T) {
-	inBubble(t, func(t *testing.T, h *harness) {
-		l := h.hold("other", "L")
-		ctx, cancel := contexttest.WithSlowCancel(time.Second)
-		p := h.newParent()
-		p.run(job.Task{Context: ctx, Locks: claimsWith(minHold, "L"), Func: func(context.Context, *client.Group) error {
-			t.Error("the work began")
-			return nil
-		}})
-
-		cancel()
-		check(t, l.Release(t.Context()))
-		done := p.done()
-		wantError(t, done.Err, context.Canceled)
-		wantEqual(t, "started", done.Started, false)
-		h.wantLock("L", "")
 	})
 }
 

@@ -2,4 +2,7 @@
 
 package job_test
 
-func init() { defaultSeeds = 300 }
+func init() {
+	defaultSeeds = 300
+	endingStride = 1
+}

@@ -51,7 +51,7 @@ func TestJobLogsWhatNoParentWouldLearn(t *testing.T) {
 				h.Disconnect("a")
 				return nil
 			},
-			[]string{`WARN msg="session will expire because it could not be closed" job=a`},
+			[]string{`WARN msg="session could not be closed, and may have to expire" job=a`},
 		},
 		"loss": {
 			func(h *harness, _ *client.Group) error {

@@ -38,6 +38,9 @@ const (
 // ends the job without asking the supervisor, so the parent gets a result. If the supervisor
 // escalates, its own supervisor must restart or stop it: resuming it leaves the job suspended.
 //
+// A panic in the function of [client.OnWait] counts as a panic of the work. A job that knows it was
+// revoked is never restarted, so its supervisor does not see its panic.
+//
 // The options are Proto.Actor's, such as middleware or a mailbox. To choose the job's supervisor,
 // pass [actor.WithSupervisor] to the props of its parent; here it has no effect.
 func Props(c *client.Client, t Task, opts ...actor.PropsOption) *actor.Props {
@@ -183,7 +186,8 @@ func (a *jobActor) handleTerminated(ctx actor.Context, who *actor.PID) {
 	if a.child.failure == nil && isActor(ctx.ActorSystem(), who) {
 		return // an earlier child, which had the same PID, was reported twice
 	}
-	a.child.completed = a.child.ctx.Err() == nil
+	// A cancellation of the task's Context may not have reached the child's context yet.
+	a.child.completed = a.child.ctx.Err() == nil && a.task.Context.Err() == nil
 	close(a.child.ended)
 	a.child = nil
 	if a.restarting || restartStateOf(ctx).stopping {
@@ -229,7 +233,7 @@ func (a *jobActor) restart(ctx actor.Context) {
 	err := a.worker.err
 	lostLease := errors.Is(err, client.ErrLeaseLost) && !errors.Is(err, client.ErrDeadlock)
 	endedByItself := err == nil || errors.Is(err, client.ErrNotRecorded) || (a.worker.result.Started && lostLease)
-	if endedByItself {
+	if endedByItself || errors.Is(err, client.ErrRevoked) {
 		a.finish(ctx)
 		return
 	}
@@ -261,6 +265,8 @@ func (a *jobActor) report(ctx actor.Context) {
 	switch {
 	case a.worker.panicked != nil:
 		err = a.worker.panicked
+	case errors.Is(err, client.ErrRevoked) && state.restarts > 0:
+		err = fmt.Errorf("%w; after a restart: %w", state.earlier, err)
 	case err != nil && state.restarts > 0, errors.Is(err, client.ErrLocked) && state.earlier != nil:
 		// The work is half done, so the error must not match ErrLocked.
 		err = fmt.Errorf("%w; after a restart: %v", state.earlier, err)

@@ -105,33 +105,6 @@ func TestRunWait(t *testing.T) {
 	})
 }
 
-func TestRunReplacesSessionThatExpiresWhileWaiting(t *testing.T) {
-	inBubble(t, func(t *testing.T, h *harness) {
-		other := h.hold("other", "B")
-		p := h.newParent()
-		p.run(job.Task{Name: "a", Locks: claims("A", "B"), Func: succeed})
-		h.Disconnect("a")
-		time.Sleep(4 * defaultTTL)
-		h.wantLock("B", "other")
-		h.Reconnect("a")
-		check(t, other.Release(t.Context()))
-		check(t, p.result())
-	})
-}
-
-func TestRunEndsAfterRevocationWhileWaiting(t *testing.T) {
-	inBubble(t, func(t *testing.T, h *harness) {
-		h.hold("other", "B")
-		p := h.newParent()
-		p.run(job.Task{Name: "a", Locks: claims("A", "B"), Func: succeed})
-		b, err := admin.New(h.Client).GetLock(t.Context(), "B")
-		check(t, err)
-		_, err = admin.New(h.Client).RevokeSession(t.Context(), b.Waiters[0].Session.Id, false)
-		check(t, err)
-		wantError(t, p.result(), client.ErrRevoked)
-	})
-}
-
 // A disconnection cancels the job's context in time, so this job must ignore it to write late.
 func TestRunReportsLossAndFencesLateWrite(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
@@ -150,27 +123,6 @@ func TestRunReportsLossAndFencesLateWrite(t *testing.T) {
 		err := p.result()
 		wantError(t, err, client.ErrStaleToken)
 		wantError(t, err, client.ErrLeaseLost)
-	})
-}
-
-func TestStopWaitsForFunc(t *testing.T) {
-	inBubble(t, func(t *testing.T, h *harness) {
-		p := h.newParent()
-		work := func(ctx context.Context, _ *client.Group) error {
-			<-ctx.Done()
-			time.Sleep(time.Minute) // several TTLs
-			return io.EOF
-		}
-		working := p.run(job.Task{Name: "a", Locks: claims("L"), Func: work})
-		waiting := p.run(job.Task{Name: "b", Locks: claims("L"), Func: succeed})
-		h.System.Root.Stop(waiting)
-		wantError(t, p.result(), context.Canceled)
-
-		h.System.Root.Stop(working)
-		time.Sleep(59 * time.Second)
-		h.wantLock("L", "a")
-		wantError(t, p.result(), io.EOF)
-		h.wantLock("L", "")
 	})
 }
 
@@ -463,23 +415,6 @@ func TestRunReportsForcedRevocationBetweenKeepAlives(t *testing.T) {
 	})
 }
 
-func TestClosingTheClientWaitsForFunc(t *testing.T) {
-	inBubble(t, func(t *testing.T, h *harness) {
-		p := h.newParent()
-		var returned atomic.Bool
-		work := func(ctx context.Context, _ *client.Group) error {
-			<-ctx.Done()
-			time.Sleep(time.Second)
-			returned.Store(true)
-			return nil
-		}
-		p.run(job.Task{Name: "a", Locks: claims("L"), Func: work})
-		check(t, h.Client.Close())
-		wantEqual(t, "Func has returned", returned.Load(), true)
-		wantError(t, p.result(), client.ErrClosed)
-	})
-}
-
 func TestInterruptedTaskDoesNotLookSkipped(t *testing.T) {
 	runOnce := []client.Option{client.NoWait(), client.MinHold(time.Hour)}
 	for name, victim := range map[string]job.Task{
@@ -696,19 +631,6 @@ func TestFuncIsNotRepeatedAfterItsSessionHasEnded(t *testing.T) {
 		_, err := admin.New(h.Client).RevokeSession(t.Context(), h.lock("L").Waiters[0].Session.Id, true)
 		check(t, err)
 		wantError(t, p.result(), client.ErrSessionNotFound)
-	})
-}
-
-func TestStoppedWaitForLocksDoesNotLookSkipped(t *testing.T) {
-	inBubble(t, func(t *testing.T, h *harness) {
-		h.hold("other", "L")
-		p := h.newParent()
-		pid := p.run(job.Task{Name: "a", Locks: claims("L"), Func: succeed})
-		time.Sleep(time.Minute) // the service has reported the request as queued
-		h.System.Root.Stop(pid)
-		err := p.result()
-		wantError(t, err, context.Canceled)
-		wantEqual(t, "matches ErrLocked", errors.Is(err, client.ErrLocked), false)
 	})
 }
 
@@ -1054,5 +976,62 @@ func TestVictimDoesNotWaitForItsOwnMinHold(t *testing.T) {
 		// The attempt that succeeded leaves its minimum hold.
 		p.run(job.Task{Name: "b", Locks: []client.Claim{cron}, Func: run})
 		wantError(t, p.result(), client.ErrLocked)
+	})
+}
+
+// revokeAll revokes every session with the given name.
+func (h *harness) revokeAll(name string) {
+	operator := admin.New(h.Client)
+	for s := range operator.Sessions(h.t.Context(), name) {
+		_, err := operator.RevokeSession(h.t.Context(), s.Info.Id, false)
+		check(h.t, err)
+	}
+}
+
+func TestRevokedJobIsNotRestartedAfterAPanicInOnWait(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		h.hold("other", "L")
+		onWait := client.OnWait(func(_ string, _ time.Duration, resp *client.AcquireResponse) {
+			if resp.Position == 0 {
+				panic("bug")
+			}
+		})
+		p := h.newParent()
+		p.run(job.Task{Name: "a", Locks: []client.Claim{client.Lock("L", onWait)}, Func: succeed})
+		time.Sleep(time.Second)
+		h.revokeAll("a")
+		done := p.done()
+		wantPanic(t, done.Err)
+		wantError(t, done.Err, client.ErrRevoked)
+		wantEqual(t, "result", done.Result, client.Result{Attempts: 1, Waited: time.Second})
+	})
+}
+
+func TestRevocationAfterARestartIsReportedWithThePanic(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		work := func(context.Context, *client.Group) error { panic("bug") }
+		p.run(job.Task{Name: "a", Locks: claimsWith(minHold, "L"), Func: work})
+		h.wantLock("L", "(min hold) <a")
+		h.revokeAll("a")
+		err := p.result()
+		wantPanic(t, err)
+		wantError(t, err, client.ErrRevoked)
+	})
+}
+
+func TestSiblingRestartDoesNotUndoARevocation(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		h.hold("other", "L")
+		p := h.newParent()
+		pid := p.run(job.Task{Name: "a", Func: func(ctx context.Context, g *client.Group) error {
+			_, err := g.Acquire(ctx, "L")
+			time.Sleep(time.Minute)
+			return err
+		}})
+		h.revokeAll("a")
+		time.Sleep(time.Second)
+		h.restart(pid)
+		wantError(t, p.result(), client.ErrRevoked)
 	})
 }

@@ -1,6 +1,7 @@
 package job
 
 import (
+	"sync"
 	"sync/atomic"
 
 	"github.com/asynkron/protoactor-go/actor"
@@ -18,18 +19,49 @@ import (
 // Waiting for the mailbox to become idle would miss the futures that complete later and the
 // restarts after a backoff, and would deadlock with a synchronized dispatcher.
 
+// A gate tracks the running handlers of the actors in one run of a task. An actor leaves the
+// registry before it handles Stopped, so the reaper cannot see that handler. Its parent normally
+// waits for it, but not after a panic.
+type gate struct {
+	mu      sync.Mutex
+	closed  bool
+	running sync.WaitGroup
+}
+
+// enter reports whether a handler may run. If so, the caller must call leave afterwards.
+func (g *gate) enter() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.closed {
+		return false
+	}
+	g.running.Add(1)
+	return true
+}
+
+func (g *gate) leave() { g.running.Done() }
+
+// close keeps further handlers from running, and waits for the current ones.
+func (g *gate) close() {
+	g.mu.Lock()
+	g.closed = true
+	g.mu.Unlock()
+	g.running.Wait()
+}
+
 // silenceOnceStopped is an actor.PropsOption. It makes an actor, and each of its descendants, skip
-// its continuations once it has received Stopping, and all messages once it has received Stopped.
-func silenceOnceStopped(props *actor.Props) {
+// its continuations once it has received Stopping, and all messages once it has received Stopped or
+// g is closed.
+func (g *gate) silenceOnceStopped(props *actor.Props) {
 	decorate := func(next actor.ContextDecoratorFunc) actor.ContextDecoratorFunc {
 		return func(ctx actor.Context) actor.Context {
-			return next(newSilencingContext(ctx, ctx.ReenterAfter))
+			return next(newSilencingContext(ctx, g, ctx.ReenterAfter))
 		}
 	}
 	inherit := func(next actor.SpawnFunc) actor.SpawnFunc {
 		return func(s *actor.ActorSystem, id string, child *actor.Props, parent actor.SpawnerContext) (*actor.PID, error) {
 			// The child's props may be shared with other actors, so they must not change.
-			return next(s, id, child.Clone(silenceOnceStopped), parent)
+			return next(s, id, child.Clone(g.silenceOnceStopped), parent)
 		}
 	}
 	props.Configure(actor.WithContextDecorator(decorate), actor.WithSpawnMiddleware(inherit))
@@ -39,20 +71,24 @@ func silenceOnceStopped(props *actor.Props) {
 // is a pointer in some supported versions of Proto.Actor, and an interface in others.
 type silencingContext[Future any] struct {
 	actor.Context
+	gate         *gate
 	reenterAfter func(Future, func(any, error)) // the method of Context
 	stopping     atomic.Bool                    // the next actor with the same ID may read it
 	stopped      bool
 }
 
-func newSilencingContext[Future any](ctx actor.Context, reenterAfter func(Future, func(any, error))) actor.Context {
+func newSilencingContext[Future any](
+	ctx actor.Context, g *gate, reenterAfter func(Future, func(any, error)),
+) actor.Context {
 	// The type implements actor.Context only for the inferred Future, which the compiler cannot see.
-	return any(&silencingContext[Future]{Context: ctx, reenterAfter: reenterAfter}).(actor.Context)
+	return any(&silencingContext[Future]{Context: ctx, gate: g, reenterAfter: reenterAfter}).(actor.Context)
 }
 
 func (c *silencingContext[Future]) Receive(envelope *actor.MessageEnvelope) {
-	if c.stopped {
+	if c.stopped || !c.gate.enter() {
 		return
 	}
+	defer c.gate.leave()
 	switch envelope.Message.(type) {
 	case *actor.Stopping:
 		c.stopping.Store(true)

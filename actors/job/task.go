@@ -104,7 +104,8 @@ func (t *Task) validate() error {
 //
 // A parent that is stopping or restarting still receives Done, if it does so within that second. It
 // has to wait for any job that it spawns then. Such a job is canceled, but its work may begin
-// first, unless its WaitContext is done.
+// first, unless its WaitContext is done. However, if the parent is restarting for a sibling's
+// failure, as under an all-for-one strategy, the job is not canceled and delays the restart.
 type Done struct {
 	// PID identifies the job. It is the one that Spawn has returned.
 	PID *actor.PID
@@ -115,7 +116,8 @@ type Done struct {
 	// itself or the work was skipped, and no lease is known to have been lost. It matches
 	// [context.Canceled] if the job was stopped while it was waiting, or running an actor. If the
 	// task's Context or WaitContext was what stopped it, Err matches that context's error and cause
-	// instead. If the work panicked and no restart succeeded, Err wraps only a [*PanicError].
+	// instead. If the work panicked and no restart succeeded, Err wraps only a [*PanicError], and
+	// [client.ErrRevoked] if the job was revoked.
 	Err error
 
 	// Result says whether the work has started or was skipped. It covers all restarts.

@@ -40,7 +40,7 @@ type worker struct {
 	// The goroutine owns these until it closes done.
 	result   client.Result
 	err      error
-	panicked *PanicError
+	panicked *PanicError // nil unless the supervisor has to decide about a panic
 }
 
 // start starts the goroutine. It sends returned at the end, unless the worker has been stopped.
@@ -58,8 +58,22 @@ func (w *worker) start() {
 				w.send(returned{w})
 			}
 		}()
-		w.run(ctx)
+		w.run(workerContext{ctx, w.task.Context})
 	}()
+}
+
+// A workerContext is a child of the task's Context. Client.Run asks it whether the job has been
+// told to stop, so it must not lag behind its parent, as an ordinary child does for a moment.
+type workerContext struct {
+	context.Context
+	parent context.Context
+}
+
+func (c workerContext) Err() error {
+	if c.parent.Err() != nil {
+		<-c.Done() // the cancellation is on its way
+	}
+	return c.Context.Err()
 }
 
 // stop cancels the work and waits for the goroutine. Only the job calls it, when it has no child.
@@ -92,41 +106,25 @@ func (w *worker) run(ctx context.Context) {
 	}
 	w.err = errGoexit // stays if the function neither returns nor panics
 	// A client logs nothing by default, but an actor system always has a logger.
-	result, err := w.client.Run(ctx, w.task.job(w.log), w.workAndRecover)
-	result.Started = w.result.Started // workAndRecover may have declined to begin
-	w.result = result
-	w.err = err
+	j := w.task.job(w.log)
+	j.OnPanic = func(value any) error {
+		w.panicked = &PanicError{Value: value, Stack: debug.Stack()}
+		return w.panicked
+	}
+	w.result, w.err = w.client.Run(ctx, j, w.work)
 
+	// Log only now, so that a stalled log cannot keep the locks.
+	if w.panicked != nil {
+		w.logPanic()
+	}
+	if errors.Is(w.err, client.ErrRevoked) {
+		w.panicked = nil // w.err reports the panic, and a restart would undo the revocation
+	}
 	if err := w.result.CloseErr; errors.Is(err, client.ErrLeaseLost) {
 		w.log.Warn("a lease was lost before its session was closed", "job", w.task.Name, "error", err)
 	} else if err != nil {
-		w.log.Warn("session will expire because it could not be closed", "job", w.task.Name, "error", err)
+		w.log.Warn("session could not be closed, and may have to expire", "job", w.task.Name, "error", err)
 	}
-}
-
-// workAndRecover does the work, and turns a panic into an error that ends the job.
-func (w *worker) workAndRecover(ctx context.Context, g *client.Group) (err error) {
-	// Run checks only ctx, and a cancellation of the task's Context may not have reached ctx yet.
-	if err := timing.ContextError(w.task.Context); err != nil {
-		_ = g.Abandon(ctx) // closing the session finishes the releases
-		return err
-	}
-
-	// Run's result replaces Attempts, except after runtime.Goexit, when Run never returns.
-	w.result.Started = true
-	w.result.Attempts++
-	defer func() {
-		if value := recover(); value != nil {
-			w.panicked = &PanicError{Value: value, Stack: debug.Stack()}
-		}
-		if w.panicked == nil {
-			return
-		}
-		w.logPanic()
-		w.cancel() // only the supervisor may repeat this work, even for a deadlock victim
-		err = w.panicked
-	}()
-	return w.work(ctx, g)
 }
 
 // logPanic logs the stack. Proto.Actor logs only the value, and a successful restart leaves no
@@ -141,6 +139,10 @@ func (w *worker) logPanic() {
 
 // work runs the task's function or actor, and reports it if it is slow to stop.
 func (w *worker) work(ctx context.Context, g *client.Group) error {
+	// Run's result replaces these, except after runtime.Goexit, when Run never returns.
+	w.result.Started = true
+	w.result.Attempts++
+
 	// Unlike ctx, this is also canceled when an actor stops by itself.
 	stopping, markStopping := context.WithCancelCause(ctx)
 	defer markStopping(nil)
@@ -190,9 +192,10 @@ func (w *worker) runChild(ctx context.Context, g *client.Group, stopping <-chan 
 		return errors.Join(fmt.Errorf("the Actor function of task %q returned nil", w.task.Name), context.Cause(ctx))
 	}
 	id := w.job.Id + "/" + childName
+	handlers := new(gate)
 	c := &child{
 		ctx:   ctx,
-		props: props.Clone(onStopping(id, markStopping), silenceOnceStopped),
+		props: props.Clone(onStopping(id, markStopping), handlers.silenceOnceStopped),
 		ended: make(chan struct{}),
 	}
 	r := newReaper(w.system, id)
@@ -203,10 +206,12 @@ func (w *worker) runChild(ctx context.Context, g *client.Group, stopping <-chan 
 		markStopping() // a router receives no Stopping
 		c.disarm()
 		r.finish()
+		handlers.close()
 	}
 
 	if c.failure != nil {
 		w.panicked = c.failure
+		w.cancel() // only the supervisor may repeat this work, even for a deadlock victim
 		return c.failure
 	}
 	if c.completed {

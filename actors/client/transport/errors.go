@@ -26,6 +26,10 @@ var (
 	ErrOutcomeUnknown   = lease.ErrOutcomeUnknown
 )
 
+// ErrDeadline, as the cause of a cancellation, makes a job treat it like a deadline. It is for
+// "lkactor run", whose deadline moves and so cannot be that of a context.
+var ErrDeadline = fmt.Errorf("%w", context.DeadlineExceeded)
+
 var sentinels = map[pb.Reason]error{
 	pb.Reason_REASON_INVALID_ARGUMENT:  ErrInvalidArgument,
 	pb.Reason_REASON_SESSION_NOT_FOUND: ErrSessionNotFound,

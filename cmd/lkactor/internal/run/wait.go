@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/client/transport"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -20,8 +21,8 @@ import (
 // explains why a wait has failed.
 
 var (
-	errWaitOver       = fmt.Errorf("--wait has elapsed: %w", context.DeadlineExceeded)
-	errConnectTimeout = fmt.Errorf("no response within --connect-timeout: %w", context.DeadlineExceeded)
+	errWaitOver       = fmt.Errorf("--wait has elapsed: %w", transport.ErrDeadline)
+	errConnectTimeout = fmt.Errorf("no response within --connect-timeout: %w", transport.ErrDeadline)
 )
 
 // A waitClock enforces --wait and --connect-timeout while run acquires its locks.
