@@ -84,7 +84,12 @@ func (j *janitor) checkNotMoved() error {
 	if err != nil {
 		return err
 	}
-	named, err := os.Stat(j.markFile.Name())
+	return j.checkSameFile(j.markFile.Name(), opened)
+}
+
+// checkSameFile returns an error unless path still names a file that is open.
+func (j *janitor) checkSameFile(path string, opened fs.FileInfo) error {
+	named, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) || (err == nil && !os.SameFile(named, opened)) {
 		return fmt.Errorf("%s was moved or deleted while it was in use; put it back only if no server has served "+
 			"in its place, and otherwise replace this member or restore a backup, because a single server "+

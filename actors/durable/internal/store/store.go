@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -43,6 +44,7 @@ type Store struct {
 	dir      string
 	lock     *flock.Flock
 	log      *logWriter
+	logDir   fs.FileInfo // the log keeps this directory open
 	memory   *raft.MemoryStorage
 	state    *raftpb.HardState
 	snapshot Snapshot // the newest
@@ -160,6 +162,10 @@ func (s *Store) open(c *Contents, o Options) (err error) {
 	if err := s.memory.Append(c.Entries); err != nil {
 		return err
 	}
+	s.logDir, err = os.Stat(filepath.Join(s.dir, LogDir))
+	if err != nil {
+		return err
+	}
 	s.log, err = openLog(s.dir, c, o.Disk)
 	if err != nil {
 		return s.logError(err)
@@ -211,7 +217,11 @@ func (s *Store) Failed() <-chan error { return s.janitorErr }
 // CheckNotMoved returns an error if the directory has been moved, replaced or emptied. Call it
 // before changing a file by its path, which may now lead into a restored directory. It is safe for
 // concurrent use.
-func (s *Store) CheckNotMoved() error { return s.janitor.checkNotMoved() }
+func (s *Store) CheckNotMoved() error {
+	// Unlike the janitor, do not look at the mark. After each stat of a file, Linux gives its next
+	// write a new modification time, which would slow down every write to the log.
+	return s.janitor.checkSameFile(filepath.Join(s.dir, LogDir), s.logDir)
+}
 
 // logError returns err with the name of the log, and remembers that the log has failed.
 func (s *Store) logError(err error) error {
