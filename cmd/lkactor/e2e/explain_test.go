@@ -126,7 +126,7 @@ func TestTeamInvestigatesOnlyItsOwnLocks(t *testing.T) {
 			t.Errorf("explain %s shows another team's lock:\n%s", flags, output)
 		}
 	}
-	sh.run(explain+"--session secret", 0, "no event matches")
+	sh.run(explain+"--session secret", 0, "No event matches")
 	sh.run(explain+"--lock secret", 77, "")
 }
 

@@ -106,7 +106,7 @@ func TestHostileArguments(t *testing.T) {
 		{"version", hostile},
 	} {
 		_, stdout, stderr := invoke(t, args, strings.NewReader(""))
-		if stderr == "" {
+		if stderr == "" && !strings.HasPrefix(stdout, "No event matches") {
 			t.Errorf("%q: got no error message", args)
 		}
 		for _, out := range []string{stdout, stderr} {

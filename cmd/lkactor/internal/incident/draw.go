@@ -40,6 +40,9 @@ func (f *explainFlags) writeTimeline(cmd *cobra.Command, log *trace.Log, w io.Wr
 		}
 		return chart.Add(e, visible)
 	})
+	if log.HasResults { // a picture is passed on without the warnings
+		chart.Note = "by the rules, not as recorded (see lkactor check)"
+	}
 	if err == nil {
 		err = write(w)
 	}

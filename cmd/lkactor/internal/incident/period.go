@@ -35,7 +35,7 @@ func (f *explainFlags) parseTimes(cmd *cobra.Command, now time.Time) (err error)
 	if err != nil {
 		return flagError(cmd, "from", err)
 	}
-	f.to, err = parseTime(f.toText, now, f.from)
+	f.to, err = parseEnd(f.toText, now, f.from)
 	if err != nil {
 		return flagError(cmd, "to", err)
 	}
@@ -78,6 +78,16 @@ func (f *explainFlags) period(log *trace.Log) (start, end trace.Time) {
 		end = f.to
 	}
 	return start, end
+}
+
+// covered returns the part of the requested period that log, which has been read, covers. If there
+// is none, start is after end.
+func (f *explainFlags) covered(log *trace.Log) (start, end trace.Time) {
+	start, _ = f.period(log)
+	if isAfter(log.Last, f.to) {
+		return start, f.to
+	}
+	return start, log.Last
 }
 
 // checkLog returns an error unless explain can read log, and the time flags suit its kind.
@@ -142,21 +152,23 @@ func (f *explainFlags) checkCoverage(log *trace.Log, isEmpty bool) error {
 	case endsEarlier && log.EndIsLost:
 		return cli.Exitf(cli.ExitFailed, "the state at %s is unknown, because the history cannot be read after %s",
 			f.from, log.Last)
-	case endsEarlier && mayBeIdle:
-		log.Warnings = append(log.Warnings,
-			fmt.Sprintf("nothing has been recorded since %s; the server was idle, down or not recording", log.Last))
-	case endsEarlier:
+	case endsEarlier && !mayBeIdle:
 		return cli.Exitf(cli.ExitFailed, "%s is after the history, which covers %s to %s",
 			f.from, log.First, log.Last)
 	case f.endsBefore(log):
 		return cli.Exitf(cli.ExitFailed, "%s is before the history, which begins at %s", f.to, log.First)
-	case f.from.IsWall() && isAfter(log.First, f.from) && !f.remote:
+	case f.from.IsWall() && isAfter(log.First, f.from) && !f.limited:
 		log.Warnings = append(log.Warnings, "the history begins at "+log.First.String())
 	}
-	if log.EndIsLost && !isAfter(log.Last, f.to) {
+
+	// A period with a start but no end lasts until now.
+	isStale := f.from.IsWall() && !f.to.Valid && time.Since(log.Last.Wall) > maxIdleTime
+	switch {
+	case log.EndIsLost && !isAfter(log.Last, f.to):
 		log.Warnings = append(log.Warnings, "the history cannot be read after "+log.Last.String())
-	} else if f.to.IsWall() && isBefore(log.Last, f.to) && !endsEarlier && !f.remote {
-		log.Warnings = append(log.Warnings, "the history ends at "+log.Last.String())
+	case endsEarlier, isStale, f.to.IsWall() && isBefore(log.Last, f.to):
+		log.Warnings = append(log.Warnings,
+			fmt.Sprintf("the history ends at %s; after that, the server was idle, down or not recording here", log.Last))
 	}
 	return nil
 }

@@ -65,7 +65,7 @@ func TestExplainNamesASize(t *testing.T) {
 func TestProblemsNameAPauseInForce(t *testing.T) {
 	for _, endFile := range []bool{false, true} {
 		r := recordPause(t, endFile)
-		r.explain("--problems --to 2026-03-01T03:00:04Z", "No problems found.\nBut P is still paused")
+		r.explain("--problems --to 2026-03-01T03:00:04Z", "No problems found", ".\nBut P is still paused")
 		for _, flags := range []string{"", " --session first", " --session job", " --lock P"} {
 			r.explain("--problems"+flags, "No problems found", "!still paused")
 		}

@@ -100,19 +100,21 @@ func (f *explainFlags) nothingHeld() string {
 	return "All locks were free."
 }
 
-// writeEvents prints the state at --from, the matching events, the lost leases and a summary.
+// writeEvents prints the state at --from, the matching events, the lost leases, the verdict and a
+// summary.
 func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writer) error {
 	var (
-		state    trace.State
-		losses   []*trace.Loss
-		lost     int
-		hidMoves bool
+		state  trace.State
+		losses []*trace.Loss
+		lost   int
 	)
 	// A search for problems alone leaves the other events out.
 	summary := trace.Summary{Partial: f.problems && log.IsHistory() && f.lock == "" && f.client == ""}
+	examined := newExamination(f, log)
 	waits := trace.Waits{From: f.from}
 	needsState := f.from.Valid && !f.problems
 	printedState := false
+	printedEvent := false
 	printStart := func() error {
 		needsState = false
 		printedState = len(state.Locks(f.from, f.lock, f.client)) > 0
@@ -130,6 +132,7 @@ func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writ
 	}
 
 	err := f.each(cmd, log, func(e *trace.Event) error {
+		examined.add(e)
 		selected := !isAfter(e.Start(), f.to) && (e.Involves(f.lock, f.client) || f.problems && e.IsOutage())
 		// A size also affects the clients that queue after the resize.
 		if selected || e.IsResize() && !isAfter(e.At, f.to) {
@@ -153,8 +156,7 @@ func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writ
 			return nil
 		}
 
-		if e.IsMove() && !f.moves {
-			hidMoves = true
+		if f.hidesMove(e) {
 			if e.Kind == trace.Moved {
 				summary.HiddenMoves++
 			}
@@ -167,6 +169,10 @@ func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writ
 				losses = append(losses, e.Loss)
 			}
 		}
+		if f.problems && !e.IsProblem() && !e.IsOutage() && e.Kind != trace.Gap {
+			return nil
+		}
+		printedEvent = true
 		return f.printEvent(w, e)
 	})
 	if err != nil {
@@ -178,64 +184,50 @@ func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writ
 		}
 	}
 
-	end := log.Last
-	if isAfter(end, f.to) {
-		end = f.to
-	}
+	_, end := f.covered(log)
 	pauses := f.describePauses(waits.Paused())
 	ranking := waits.Ranking(end)
-	unchanged := f.qualify(log, "Nothing changed", " in this period")
-	if hidMoves {
-		unchanged = f.qualify(log, "Jobs only moved between queues (see --moves)", "")
-	}
-	isEmpty := summary.Events == 0 && !summary.Partial
-	switch {
-	case isEmpty && ranking != "" && !f.json:
-		_, err = fmt.Fprint(w, unchanged, ranking)
-		return err
-	case isEmpty && printedState && !f.json:
-		_, err = fmt.Fprint(w, unchanged)
-		return err
-	case isEmpty && !printedState:
-		cli.PrintLine(cmd.ErrOrStderr(), "lkactor: no event matches")
-		return nil
-	case f.json:
+	v := examined.verdict(printedState || ranking != "")
+	if f.json {
+		log.Warnings = v.limits
+		if v.finding == noMatch {
+			log.Warnings = append(log.Warnings, "no event matches")
+		}
 		return nil
 	}
-	if err := f.printConclusion(w, log, &summary, losses, lost, pauses); err != nil {
-		return err
+	log.Warnings = nil // the verdict has them
+
+	text := f.describeLosses(log, losses, lost)
+	if printedEvent {
+		text += "\n"
 	}
-	_, err = io.WriteString(w, ranking)
+	text += v.String()
+	if v.finding == noProblems {
+		text += pauses // a pause is not a problem, but it stops jobs
+	}
+	if v.finding == noFinding || v.finding == someProblems {
+		text += summary.String() + "\n"
+	}
+	_, err = io.WriteString(w, text+ranking)
 	return err
 }
 
-// printConclusion explains the given losses, which are the first of lost, and prints the summary.
-// A pause is not a problem, but it stops jobs, so pauses follows the finding that there were none.
-func (f *explainFlags) printConclusion(
-	w io.Writer, log *trace.Log, summary *trace.Summary, losses []*trace.Loss, lost int, pauses string,
-) error {
-	text := ""
-	if f.problems && !summary.HasProblems() {
-		finding := "No problems found"
-		if summary.HasOutages() {
-			finding = "No other problems found"
-		}
-		if summary.HasGaps() {
-			finding += " outside the gaps"
-		}
-		if log.HasInvalid { // their locks and times are unreliable, so the selection may have missed them
-			finding = "The selection shows no problems, but the log has invalid operations"
-		}
-		text = f.qualify(log, finding, "") + pauses
+func (f *explainFlags) hidesMove(e *trace.Event) bool { return e.IsMove() && !f.moves }
+
+// describeLosses explains the given losses, which are the first of lost.
+func (f *explainFlags) describeLosses(log *trace.Log, losses []*trace.Loss, lost int) string {
+	searched := log.Last.String()
+	if isAfter(log.Last, f.to) {
+		searched += "; a later --to may find more"
 	}
+	text := ""
 	for _, loss := range losses {
-		text += "\n" + loss.String() + "\n"
+		text += "\n" + loss.Describe(searched) + "\n"
 	}
 	if lost > len(losses) {
 		text += fmt.Sprintf("\n%d more leases were lost. Select one with --session or --lock.\n", lost-len(losses))
 	}
-	_, err := fmt.Fprintf(w, "%s\n%s\n", text, summary)
-	return err
+	return text
 }
 
 // describePauses returns a line about those of the paused pools that --lock selects, or "".
@@ -251,19 +243,7 @@ func (f *explainFlags) describePauses(pools []string) string {
 	return "But " + subject + " still paused at the end of this period.\n"
 }
 
-// qualify returns a line that consists of a finding and its scope. If the period reaches into an
-// unreadable end of the history, the scope is instead the time that could be read.
-func (f *explainFlags) qualify(log *trace.Log, finding, scope string) string {
-	if log.EndIsLost && !isAfter(log.Last, f.to) {
-		return fmt.Sprintf("%s up to %s. The end of the history cannot be read.\n", finding, log.Last)
-	}
-	return finding + scope + ".\n"
-}
-
 func (f *explainFlags) printEvent(w io.Writer, e *trace.Event) error {
-	if f.problems && !e.IsProblem() && !e.IsOutage() && e.Kind != trace.Gap {
-		return nil
-	}
 	if f.json {
 		return cli.WriteJSON(w, e)
 	}

@@ -37,6 +37,15 @@ func parseTime(text string, now time.Time, start trace.Time) (trace.Time, error)
 	return trace.Time{Wall: wall.In(now.Location()), Valid: true}, nil
 }
 
+// parseEnd is like parseTime, but a date without a time means the end of that day.
+func parseEnd(text string, now time.Time, start trace.Time) (trace.Time, error) {
+	day, err := time.ParseInLocation(time.DateOnly, text, now.Location())
+	if err != nil {
+		return parseTime(text, now, start)
+	}
+	return trace.Time{Wall: day.AddDate(0, 0, 1).Add(-time.Nanosecond), Valid: true}, nil
+}
+
 func parseWallTime(text string, now time.Time, start trace.Time) (time.Time, bool) {
 	if text == "now" {
 		return now, true

@@ -13,6 +13,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
@@ -31,6 +32,8 @@ var (
 // A Chart collects events and draws them. The zero value is an empty chart.
 type Chart struct {
 	Title string
+	// Note, if not empty, qualifies the events in the line below the title.
+	Note  string
 	Moves bool // whether to mark where a set moves to another queue
 
 	summary trace.Summary
@@ -318,7 +321,7 @@ func (c *Chart) layout() (*layout, error) {
 	}
 	out := &layout{
 		Title: escape.Message(c.Title),
-		Scope: c.summary.Scope(),
+		Scope: strings.TrimSuffix(c.summary.Scope()+"; "+c.Note, "; "),
 		Wall:  c.summary.First.IsWall(),
 		From:  c.summary.First.Seconds(),
 		To:    c.summary.Last.Seconds(),

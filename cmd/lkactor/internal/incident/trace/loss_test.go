@@ -1,6 +1,8 @@
 package trace
 
 import (
+	"cmp"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -32,7 +34,7 @@ func TestLossIgnoresWhatDidNotFollowIt(t *testing.T) {
 		e.Since = e.Time
 		h.add(e)
 	}
-	if got := loss.String(); !strings.HasSuffix(got, "next holder:    none\n  late requests:  none") {
+	if got := loss.Describe(""); !strings.Contains(got, "next holder:    none found\n  late requests:  none found") {
 		t.Errorf("got\n%s", got)
 	}
 }
@@ -50,7 +52,37 @@ func TestDeadlockThatTheUserMayNotSeeIsStillAProblem(t *testing.T) {
 			Session: &pb.SessionInfo{Id: "a", Name: "job", Age: 1},
 		})
 	}
-	if got := summary.String(); !summary.HasProblems() || !strings.Contains(got, " 1 deadlock\n") {
+	if got := summary.String(); !strings.Contains(got, "First deadlock") || !strings.Contains(got, " 1 deadlock\n") {
 		t.Errorf("got\n%s", got)
+	}
+}
+
+func TestLossSaysWhereItsSearchEnded(t *testing.T) {
+	expiry := func(n int) *pb.Event {
+		name := fmt.Sprint(n)
+		return &pb.Event{
+			Type: pb.EventType_EVENT_TYPE_LEASE_ENDED, Cause: pb.Cause_CAUSE_SESSION_EXPIRED,
+			Lock: name, Token: 1, Session: &pb.SessionInfo{Id: name},
+		}
+	}
+	var expiries []*pb.Event
+	for i := range maxLostSessions {
+		expiries = append(expiries, expiry(i+1))
+	}
+	for want, later := range map[string][]*pb.Event{
+		"the end":       {{Type: pb.EventType_EVENT_TYPE_GRANTED, Lock: "0", Token: MaxOwners}},
+		"1000 grants":   {{Type: pb.EventType_EVENT_TYPE_GRANTED, Lock: "0", Token: MaxOwners + 1}},
+		"a gap begins":  {{Type: pb.EventType_EVENT_TYPE_GAP}},
+		"more sessions": expiries,
+	} {
+		var first *Loss
+		h := newHistoryTracer(time.UTC, "", func(e *Event) { first = cmp.Or(first, e.Loss) })
+		h.add(expiry(0))
+		for _, e := range later {
+			h.add(e)
+		}
+		if got := first.Describe("the end"); !strings.Contains(got, want) {
+			t.Errorf("want %q, got\n%s", want, got)
+		}
 	}
 }

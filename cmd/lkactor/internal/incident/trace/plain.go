@@ -38,6 +38,9 @@ func NewPlain(emit func(*Event)) *Plain {
 		if e.Kind == Released || e.Kind == Expired || e.Kind == Withdrawn {
 			p.ends[holder{e.Lock, e.Client}] = e
 		}
+		if e.lost {
+			p.lock(e.Lock).losses[e.Token] = &Loss{event: e}
+		}
 		emit(e)
 	}
 	p.machine.Observe(machine.Observer{Begin: p.begin, Event: p.observe, End: p.end})
@@ -113,7 +116,23 @@ func (p *Plain) end(r *plain.Result) {
 	if p.op == p.repeat {
 		p.repeat = nil
 	}
+	p.markIfLate(e)
 	p.emit(e)
+}
+
+// markIfLate marks the result of the current operation if it shows that a job went on after it had
+// lost its lease. A stale write is a problem anyway.
+func (p *Plain) markIfLate(e *Event) {
+	switch {
+	case e.Kind == Wrote:
+		if loss := p.lock(e.Lock).losses[e.Token]; loss != nil {
+			e.late = true
+			e.Text += fmt.Sprintf(", although its lease had ended at %s", loss.event.At)
+		}
+	case e.Kind == Failed && p.op.Kind == plain.Renew:
+		end := p.LastEnd(e.Lock, e.Client)
+		e.late = end != nil && end.lost
+	}
 }
 
 // InvalidReason returns why op, which has failed, was invalid. It returns "" if op was valid and

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/history"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -97,9 +98,11 @@ func (t *tracer) granted(e *Event, c *lease.ClientInfo) {
 		return
 	}
 	for _, loss := range l.unreplaced {
-		loss.next = e
+		if history.TakesOver(e.Slot, loss.event.Slot) {
+			loss.next = e
+		}
 	}
-	l.unreplaced = nil
+	l.unreplaced = slices.DeleteFunc(l.unreplaced, func(loss *Loss) bool { return loss.next != nil })
 }
 
 // describeSetGrant returns the words that follow a grant to a set. Only the set's last grant says
@@ -133,6 +136,7 @@ func (t *tracer) ended(e *Event, change *lease.Event) {
 	default:
 		e.Kind = Released
 	}
+	e.lost = e.Kind == Expired || e.Kind == Released && change.Cause == lease.CauseDeadlockVictim
 	delete(l.holders, e.Client)
 	delete(l.waiters, e.Client)
 	l.lastChange = fmt.Sprintf("%s of %s %s", subject, escape.Quoted(e.Client), outcome(change))

@@ -73,15 +73,6 @@ func isSameDeadlock(a, b *Event) bool {
 	return a.Position == b.Position && (a.closedBy == b.closedBy || a.hiddenDeadlock || b.hiddenDeadlock)
 }
 
-// HasProblems reports whether any event was a problem.
-func (s *Summary) HasProblems() bool { return len(s.problems) > 0 }
-
-// HasOutages reports whether any event was a change of leader or a stall.
-func (s *Summary) HasOutages() bool { return s.counts[LeaderChanged]+s.counts[Stalled] > 0 }
-
-// HasGaps reports whether any event was a gap.
-func (s *Summary) HasGaps() bool { return s.counts[Gap] > 0 }
-
 // Scope returns a line such as "13 events, 3 clients, 1 lock, from 0 to 56".
 func (s *Summary) Scope() string {
 	return fmt.Sprintf("%s, %s, %s, from %s to %s", english.Plural(s.Events, "event", ""),

@@ -10,24 +10,35 @@ import (
 // This file describes accepted and stale writes. A write names only its token, so the tracer
 // remembers who was granted each.
 
-// maxOwners is the number of recent tokens per lock whose owners are remembered.
-const maxOwners = 1000
+// MaxOwners is the number of recent tokens per lock whose owners are remembered.
+const MaxOwners = 1000
 
 // setOwner remembers who was granted a token, unless it is 0.
 func (l *lockState) setOwner(token lease.Token, c *lease.ClientInfo) {
 	if token == 0 {
 		return
 	}
-	delete(l.owners, token-maxOwners)
-	delete(l.losses, token-maxOwners)
+	if loss := l.losses[token-MaxOwners]; loss != nil {
+		loss.endSearch(fmt.Sprintf("the lock's next %d grants; later writes are not recognized", MaxOwners))
+	}
+	delete(l.owners, token-MaxOwners)
+	delete(l.losses, token-MaxOwners)
 	l.owners[token] = c
+	l.lastToken = max(l.lastToken, token)
+}
+
+// setWriter attributes a write to the owner of its token.
+func (t *tracer) setWriter(e *Event) {
+	l := t.lock(e.Lock)
+	e.setClient(l.owners[e.Token])
+	e.unknownWriter = e.session == nil && e.Token <= l.lastToken
 }
 
 // wrote describes an accepted write or delete. The action must be safe to print.
 func (t *tracer) wrote(e *Event, action string) {
 	l := t.lock(e.Lock)
 	e.Kind = Wrote
-	e.setClient(l.owners[e.Token])
+	t.setWriter(e)
 	// MarkDone, which records that a --once job has succeeded, accepts an old token if the job's
 	// value is already recorded. It then writes nothing, so it cannot make a later write stale
 	// (N14).
@@ -50,7 +61,7 @@ func (t *tracer) staleWrite(e *Event, key string, accepted lease.Token) {
 		e.others = []*lease.ClientInfo{w.session}
 	}
 	e.Kind = StaleWrite
-	e.setClient(l.owners[e.Token])
+	t.setWriter(e)
 	action := "write to " + escape.Quoted(key)
 	if e.Once != "" {
 		action = "attempt to record " + escape.Terminal(e.Once) + " as done"

@@ -205,7 +205,7 @@ function applyFilter() {
 
 function listProblems() {
   const panel = d3.select("#problems").text("");
-  const none = lanes.length ? "No problems" : "No lock or client matches";
+  const none = lanes.length ? "No problems among these events" : "No lock or client matches";
   panel.append("h2").text(problems.length ? `Problems (${problems.length})` : none);
   const listed = problems.slice(0, MAX_LISTED_PROBLEMS);
   const rows = panel.append("ul").selectAll("li").data(listed).join("li");
