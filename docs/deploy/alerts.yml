@@ -1,4 +1,5 @@
 # Prometheus alerts. Scrape /metrics of each member under the job name lkactor.
+# Give embedded engines and other clusters another job name, or they count as members.
 # List the members as static targets. With service discovery, a deleted pod is no longer a target,
 # so LockServerDown does not fire for it.
 # Each alert links to its section of docs/guides/runbook.md.
@@ -19,19 +20,19 @@ groups:
           runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#lockservernotready
       - alert: LockServiceLostRedundancy
         # The targets count too, because a server that was never added after a restore is not a voter.
-        expr: max(lkactor_voters or count(up{job="lkactor"})) - max(lkactor_voters_reachable) > 0
+        expr: max(lkactor_voters{job="lkactor"} or count(up{job="lkactor"})) - max(lkactor_voters_reachable{job="lkactor"}) > 0
         for: 5m
         annotations:
           summary: "The cluster lacks {{ $value }} of its members. Another failure may stop it."
           runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#lockservicelostredundancy
       - alert: LockServiceHasNoLeader
-        expr: (max(lkactor_leader) or vector(0)) == 0 # there is no series if all members are down
+        expr: (max(lkactor_leader{job="lkactor"}) or vector(0)) == 0 # there is no series if all members are down
         for: 1m
         annotations:
           summary: "The cluster has no quorum, so locks cannot be acquired or kept alive."
           runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#lockservicehasnoleader
       - alert: LockServiceHasTwoLeaders
-        expr: sum(lkactor_leader) > 1
+        expr: sum(lkactor_leader{job="lkactor"}) > 1
         for: 1m # members are scraped at different times, so a failover can briefly show two
         annotations:
           summary: "{{ $value }} servers act as the leader, so two jobs can hold the same lock."
@@ -65,7 +66,8 @@ groups:
           runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#leasesexpiring
       - alert: LockServerOverloaded
         # The series of a user and limit starts with its first rejection, which increase() does not count.
-        expr: sum by (user, limit) ((lkactor_requests_rejected_total unless lkactor_requests_rejected_total offset 5m) or increase(lkactor_requests_rejected_total[5m])) > 0
+        # If there was no successful scrape 5 minutes ago, a series is new only if it was also absent before.
+        expr: sum by (user, limit) ((lkactor_requests_rejected_total unless lkactor_requests_rejected_total offset 5m unless (last_over_time(lkactor_requests_rejected_total[1d] offset 5m) unless on (job, instance) up offset 5m == 1)) or increase(lkactor_requests_rejected_total[5m])) > 0
         annotations:
           summary: "Requests of user '{{ $labels.user }}' exceed the {{ $labels.limit }} limit."
           runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#lockserveroverloaded

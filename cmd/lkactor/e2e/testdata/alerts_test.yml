@@ -7,8 +7,8 @@ tests:
     input_series:
       - {series: 'up{job="lkactor", instance="a"}', values: 1x10}
       - {series: 'up{job="lkactor", instance="b"}', values: 1x1 0x8}
-      - {series: 'lkactor_leader{instance="a"}', values: 1x4 0x5}
-      - {series: 'lkactor_leader{instance="c"}', values: 0x10}
+      - {series: 'lkactor_leader{job="lkactor", instance="a"}', values: 1x4 0x5}
+      - {series: 'lkactor_leader{job="lkactor", instance="c"}', values: 0x10}
     alert_rule_test:
       - {alertname: LockServerDown, eval_time: 1m}
       - alertname: LockServerDown
@@ -28,8 +28,8 @@ tests:
   - name: a failover overlaps for one scrape, and then a second cluster appears
     interval: 1m
     input_series:
-      - {series: 'lkactor_leader{instance="a"}', values: 1x2 0x2 1x4}
-      - {series: 'lkactor_leader{instance="b"}', values: 0x1 1x8}
+      - {series: 'lkactor_leader{job="lkactor", instance="a"}', values: 1x2 0x2 1x4}
+      - {series: 'lkactor_leader{job="lkactor", instance="b"}', values: 0x1 1x8}
     alert_rule_test:
       - {alertname: LockServiceHasTwoLeaders, eval_time: 2m}
       - {alertname: LockServiceHasTwoLeaders, eval_time: 5m}
@@ -42,7 +42,7 @@ tests:
   - name: the only server is down
     interval: 1m
     input_series:
-      - {series: 'lkactor_leader{instance="a"}', values: 1x4 stale}
+      - {series: 'lkactor_leader{job="lkactor", instance="a"}', values: 1x4 stale}
     alert_rule_test:
       - {alertname: LockServiceHasNoLeader, eval_time: 4m}
       - alertname: LockServiceHasNoLeader
@@ -149,8 +149,8 @@ tests:
     interval: 1m
     input_series:
       - {series: 'up{job="lkactor", instance="a"}', values: 1x20}
-      - {series: 'lkactor_voters{instance="a"}', values: 3x20}
-      - {series: 'lkactor_voters_reachable{instance="a"}', values: 3 2x3 3x4 2x10}
+      - {series: 'lkactor_voters{job="lkactor", instance="a"}', values: 3x20}
+      - {series: 'lkactor_voters_reachable{job="lkactor", instance="a"}', values: 3 2x3 3x4 2x10}
       - {series: 'lkactor_ready{instance="b"}', values: 1 0x3 1x4 0x10}
     alert_rule_test:
       - {alertname: LockServerNotReady, eval_time: 4m}
@@ -236,3 +236,50 @@ tests:
             exp_annotations:
               summary: "The leases quota of user 'web' is full, so its new jobs wait. Run 'lkactor why'."
               runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#jobquotafull
+  - name: an embedded engine is scraped too, while the service loses a member and then its leader
+    interval: 1m
+    input_series:
+      - {series: 'lkactor_leader{job="lkactor", instance="a"}', values: 1x7 0x3}
+      - {series: 'lkactor_voters{job="lkactor", instance="a"}', values: 3x7 stale}
+      - {series: 'lkactor_voters_reachable{job="lkactor", instance="a"}', values: 2x7 stale}
+      - {series: 'lkactor_leader{job="scheduler", instance="s"}', values: 1x11}
+      - {series: 'lkactor_voters{job="scheduler", instance="s"}', values: 5x11}
+      - {series: 'lkactor_voters_reachable{job="scheduler", instance="s"}', values: 5x11}
+    alert_rule_test:
+      - {alertname: LockServiceHasTwoLeaders, eval_time: 6m}
+      - alertname: LockServiceLostRedundancy
+        eval_time: 6m
+        exp_alerts:
+          - exp_annotations:
+              summary: "The cluster lacks 1 of its members. Another failure may stop it."
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#lockservicelostredundancy
+      - alertname: LockServiceHasNoLeader
+        eval_time: 10m
+        exp_alerts:
+          - exp_annotations:
+              summary: "The cluster has no quorum, so locks cannot be acquired or kept alive."
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#lockservicehasnoleader
+  - name: long after a rejection, one scrape fails, and later Prometheus is down for ten minutes
+    interval: 1m
+    input_series:
+      - {series: 'up{job="lkactor", instance="a"}', values: 1x9 0 1x8 _x10 1x5}
+      - series: 'lkactor_requests_rejected_total{job="lkactor", instance="a", user="etl", limit="leases"}'
+        values: 1x9 stale 1x8 _x10 1x5
+    alert_rule_test:
+      - {alertname: LockServerOverloaded, eval_time: 15m}
+      - {alertname: LockServerOverloaded, eval_time: 32m}
+  - name: a server rejects a request before its first scrape, and another some time after a restart
+    interval: 1m
+    input_series:
+      - {series: 'up{job="lkactor", instance="a"}', values: 0x9 1x9 0 1x15}
+      - series: 'lkactor_requests_rejected_total{job="lkactor", instance="a", user="etl", limit="leases"}'
+        values: _x10 1x9 stale _x9 1x5
+    alert_rule_test:
+      - alertname: LockServerOverloaded
+        eval_time: 11m
+        exp_alerts: &overloaded
+          - exp_labels: {user: etl, limit: leases}
+            exp_annotations:
+              summary: "Requests of user 'etl' exceed the leases limit."
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#lockserveroverloaded
+      - {alertname: LockServerOverloaded, eval_time: 31m, exp_alerts: *overloaded}
