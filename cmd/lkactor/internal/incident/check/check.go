@@ -8,9 +8,11 @@ import (
 	"fmt"
 	"io"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/replay"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
 	"github.com/leasekeeper/lkactor/sequencer/oplog"
 	"github.com/leasekeeper/lkactor/sequencer/plain"
@@ -54,6 +56,7 @@ func Run(ctx context.Context, log, results *trace.Log) (*Report, error) {
 		recorded = results.Decoder()
 	}
 
+	var clock replay.ClockCheck
 	for ctx.Err() == nil {
 		var op plain.Operation
 		record, err := operations.ReadRecord(&op)
@@ -76,6 +79,7 @@ func Run(ctx context.Context, log, results *trace.Log) (*Report, error) {
 			}
 			record.Result = other.Result
 		}
+		clock.Observe(&op)
 		c.compare(&op, record.Result, line)
 	}
 	switch {
@@ -92,6 +96,10 @@ func Run(ctx context.Context, log, results *trace.Log) (*Report, error) {
 		}
 	}
 
+	if warning := clock.Warning("This log"); warning != "" {
+		c.report.note(warning + ". If its lines are out of order, a correct result can appear as a problem. " +
+			"Put them in the order in which the service ran them, and check again.")
+	}
 	if invalid := c.plain.Invalid(); invalid != "" {
 		c.report.note("This log has " + invalid + ".")
 	}
@@ -144,7 +152,7 @@ func (c *comparison) compare(op *plain.Operation, recorded string, line Line) {
 		return
 	}
 
-	f := c.diagnose(op, parseResult(expected, op.Client), parseResult(recorded, op.Client))
+	f := c.diagnose(op, expected, recorded)
 	f.Lock = op.Lock
 	f.Lines = []Line{line}
 	f.Message += fmt.Sprintf("\n  Recorded %s, expected %s.", trace.Excerpt(recorded), trace.Excerpt(expected))
@@ -170,7 +178,7 @@ func (c *comparison) noteIfAccepted(op *plain.Operation, text, recorded string) 
 }
 
 // diagnose names the rule that a wrong result most likely breaks.
-func (c *comparison) diagnose(op *plain.Operation, want, got result) Finding {
+func (c *comparison) diagnose(op *plain.Operation, expected, recorded string) Finding {
 	fault := func(kind Kind, rule, message string) Finding {
 		return Finding{Kind: kind, Rule: rule, Message: message}
 	}
@@ -179,25 +187,29 @@ func (c *comparison) diagnose(op *plain.Operation, want, got result) Finding {
 		notHolder   = "error: not holder"
 		unexplained = "The result differs from the rules."
 	)
+	want := parseResult(expected, op.Client)
+	got := parseResult(recorded, op.Client)
 	end := c.plain.LastEnd(op.Lock, op.Client)
 	expired := end != nil && end.Kind == trace.Expired
 	grant := c.plain.Grant(op.Lock, want.client)
 	switch {
 	case want.failed() && trace.InvalidReason(op) != "":
 		return fault(WrongResult, "", "The operation is invalid: "+trace.InvalidReason(op)+".")
+	case !isDiagnosable(op.Kind, recorded):
+		return fault(WrongResult, "", unexplained)
 	case want.outcome == stale && got.outcome == "ok":
 		return fault(StaleWrite, "F1", "A late write was accepted after a write with a higher token.")
 	case want.outcome == "ok" && got.outcome == stale:
 		return fault(WrongResult, "F1", "A valid write was rejected. "+
 			"A token is good for any number of writes until a higher one is used.")
-	case op.Kind == plain.Read:
+	case op.Kind == plain.Read && !got.failed():
 		return fault(WrongResult, "F2", "A read did not return the last accepted value.")
 	case want.outcome == notHolder && got.outcome == "renewed" && expired:
 		return fault(ExpiredUse, "T2", fmt.Sprintf("A lease was renewed although it had expired at %s.", end.At))
 	case want.outcome == notHolder && got.outcome == "released" && expired:
 		return fault(ExpiredUse, "L5", fmt.Sprintf("A release was accepted although the lease had expired at "+
 			"%s. It may have ended or restarted the next holder's lease.", end.At))
-	case want.outcome == notHolder:
+	case want.outcome == notHolder && got.outcome != "withdrawn":
 		return fault(NotHolder, "L3", "A client that did not hold the lock was treated as its holder.")
 	case got.outcome == notHolder:
 		return fault(WrongResult, "T2", "A lease or a queued request ended too early.")
@@ -221,6 +233,31 @@ func (c *comparison) diagnose(op *plain.Operation, want, got result) Finding {
 		return fault(WrongResult, "T2", "A lease must expire at its grant time plus the TTL.")
 	}
 	return fault(WrongResult, "", unexplained)
+}
+
+// Parts of the patterns in resultForms.
+const (
+	stringForm  = `"([^"\\]|\\.)*"`
+	leaseForm   = `[1-9]\d*,-?\d+` // a token and an expiry
+	victimsForm = `(,\[` + stringForm + `(,` + stringForm + `)*\])?`
+)
+
+// resultForms match the results that say what the service did, as compact JSON with sorted keys.
+var resultForms = map[plain.Kind]*regexp.Regexp{
+	plain.Acquire: regexp.MustCompile(`^\[("granted",` + leaseForm + `|"queued",\d+|"deadlock")` + victimsForm + `\]$`),
+	plain.Renew:   regexp.MustCompile(`^(\["renewed",` + leaseForm + `\]|"error: not holder")$`),
+	plain.Release: regexp.MustCompile(`^"(released|withdrawn|error: not holder)"$`),
+	plain.Write:   regexp.MustCompile(`^"(ok|error: stale token)"$`),
+	plain.Read:    regexp.MustCompile(`^(null|` + stringForm + `)$`),
+	plain.Inspect: regexp.MustCompile(`^\{"holders":\[\[` + stringForm + `,"\w+",` + leaseForm + `\]`),
+}
+
+// isDiagnosable reports whether a recorded result can show which rule the service broke. A timeout
+// cannot, nor can a result with a missing or mistyped part.
+func isDiagnosable(kind plain.Kind, recorded string) bool {
+	form := resultForms[kind]
+	compact, err := json.Marshal(decode(recorded))
+	return form != nil && err == nil && form.Match(compact)
 }
 
 // A result is the part of a JSON result that diagnose looks at. For inspect, that is the first

@@ -58,6 +58,46 @@ func TestResults(t *testing.T) {
 	})
 }
 
+func TestWarnsOfLinesOutOfOrder(t *testing.T) {
+	for at, wantWarning := range map[int]bool{29: true, 31: false} {
+		r, err := run(t, fmt.Sprintf(`{"op":["acquire",0,"a","L",30],"result":["granted",1,30]}
+{"op":["acquire",31,"b","M",30],"result":["granted",1,61]}
+{"op":["renew",%d,"a","L",30],"result":["renewed",1,59]}`, at))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if strings.Contains(r.String(), "goes back in time: operation 3 ") != wantWarning {
+			t.Errorf("renewal at %d: want a warning: %v, got\n%s", at, wantWarning, r)
+		}
+	}
+}
+
+func TestUnknownResultsGetNoDiagnosis(t *testing.T) {
+	const before = `{"op":["acquire",0,"a","L",9],"result":["granted",1,9]}
+{"op":["acquire",0,"b","M",9],"result":["granted",1,9]}
+{"op":["acquire",0,"a","M",9],"result":["queued",1]}
+`
+	for op, results := range map[string][]string{
+		`["acquire",1,"c","N",9]`: {`["granted","1",10]`, `["granted",1,"10"]`, `["granted",0,10]`, `"granted"`},
+		`["acquire",1,"b","L",9]`: {`"error: not holder"`, `["deadlock","b"]`, `["deadlock",[2]]`},
+		`["renew",1,"b","M",9]`:   {`["renewed",1]`},
+		`["renew",1,"c","M",9]`:   {`null`},
+		`["release",1,"c","M"]`:   {`"withdrawn"`},
+		`["read",1,"M","k"]`:      {`{"error":"timeout"}`},
+		`["inspect",1,"M"]`:       {`{"holders":[["b","exclusive"]]}`},
+	} {
+		for _, result := range append(results, `"error: timeout"`, `500`) {
+			r, err := run(t, fmt.Sprintf(`%s{"op":%s,"result":%s}`, before, op, result))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if len(r.Problems) != 1 || r.Problems[0].Kind != WrongResult || r.Problems[0].Rule != "" {
+				t.Errorf("%s returned %s: want a wrong result without a rule, got\n%s", op, result, outline(r))
+			}
+		}
+	}
+}
+
 func TestBadInput(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                                  "log:1: the log is empty",

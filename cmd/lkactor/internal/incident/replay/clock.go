@@ -7,18 +7,26 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
-// A clockCheck finds the first operation in a log that has a timestamp in the past. The engine
+// A ClockCheck finds the first operation in a log that has a timestamp in the past. The engine
 // treats such a timestamp as the current time (O11), so the results would be surprising
 // without a warning.
-type clockCheck struct {
+type ClockCheck struct {
 	count   int64 // operations observed
 	started bool  // latest is valid
 	latest  lease.Instant
 	warning string // describes the first such operation, if any
 }
 
-// observe records the next operation of the log.
-func (c *clockCheck) observe(op *plain.Operation) {
+// Warning returns a sentence, without its period, about the named log, or "" if it is in order.
+func (c *ClockCheck) Warning(log string) string {
+	if c.warning == "" {
+		return ""
+	}
+	return fmt.Sprintf("%s goes back in time: %s; the clock never moves backward (O11)", log, c.warning)
+}
+
+// Observe records the next operation of the log.
+func (c *ClockCheck) Observe(op *plain.Operation) {
 	c.count++
 	if op.Untimed {
 		return

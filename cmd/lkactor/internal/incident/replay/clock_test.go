@@ -65,9 +65,9 @@ func TestO11_FirstBackwardTimestampIsReported(t *testing.T) {
 		},
 	}
 	for _, test := range tests {
-		var c clockCheck
+		var c ClockCheck
 		for i := range test.ops {
-			c.observe(&test.ops[i])
+			c.Observe(&test.ops[i])
 		}
 		if c.warning != test.want {
 			t.Errorf("%s: got %q, want %q", test.name, c.warning, test.want)
@@ -76,9 +76,9 @@ func TestO11_FirstBackwardTimestampIsReported(t *testing.T) {
 }
 
 func TestO11_LateRepeatStartsAtCurrentTime(t *testing.T) {
-	var c clockCheck
+	var c ClockCheck
 	for _, op := range []plain.Operation{at(10), repeated(1, at(0))} {
-		c.observe(&op)
+		c.Observe(&op)
 	}
 	if c.latest != 15 {
 		t.Errorf("latest = %d, want 15", c.latest)

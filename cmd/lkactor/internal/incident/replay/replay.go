@@ -134,14 +134,14 @@ func (r *replayFlags) replayPlain(cmd *cobra.Command, in *cli.Input, system *act
 	}
 
 	var (
-		clock    clockCheck
+		clock    ClockCheck
 		anyValid bool // at least one entry was an operation
 		written  int64
 	)
 	read := func(ops []plain.Operation) (int, error) {
 		n, err := decode(ops)
 		for i := range ops[:n] {
-			clock.observe(&ops[i])
+			clock.Observe(&ops[i])
 			if !ops[i].Untimed {
 				anyValid = true
 			}
@@ -158,9 +158,8 @@ func (r *replayFlags) replayPlain(cmd *cobra.Command, in *cli.Input, system *act
 	}
 
 	err := sequencer.Replay(ctx, system, read, write)
-	if clock.warning != "" {
-		defer cli.PrintLine(cmd.ErrOrStderr(), fmt.Sprintf(
-			"lkactor: %s goes back in time: %s; the clock never moves backward (O11)", in.Name, clock.warning))
+	if warning := clock.Warning(in.Name); warning != "" {
+		defer cli.PrintLine(cmd.ErrOrStderr(), "lkactor: "+warning)
 	}
 	syntax, isSyntaxError := errors.AsType[*oplog.SyntaxError](err)
 	if isSyntaxError && oplog.AfterArray(syntax) && r.format == "" {
