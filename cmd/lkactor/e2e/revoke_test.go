@@ -26,6 +26,8 @@ to stop the waiting job mail@\S+: lkactor revoke --session \S+
 $`)
 	sh.run("lkactor why "+id, 0, `^loader@\S+ is not waiting.*\n  b is held by loader@.*\n  report@`)
 	sh.run("lkactor why --lock a", 0, `^blocked by loader@.*\n.*\n\na is held by report@`)
+	sh.run("lkactor why --server $LKACTOR_SERVER mail", 0,
+		`(?s)revoke --server \S+ --token 1 b\n.*revoke --server \S+ --session `)
 	sh.run("lkactor why --session a", 1, "no open session or lock")
 
 	sh.run("lkactor revoke b --session mail", 1, "does not hold")

@@ -5,6 +5,9 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 )
 
@@ -28,22 +31,39 @@ func ShellWord(name, variable string) string {
 	return ShellQuote(name)
 }
 
-// RevokeCommand returns the shell command that revokes exactly one lease or minimum hold.
-func RevokeCommand(lock string, token int64, force bool) string {
-	command := "lkactor revoke"
+// Suggest returns the shell command that runs a subcommand, such as "pool list", with the
+// connection flags that cmd was given. Without them, a pasted command could act on another service.
+// The caller must quote args.
+func Suggest(cmd *cobra.Command, subcommand string, args ...string) string {
+	var connection pflag.FlagSet
+	new(Connection).AddFlags(&connection)
+
+	words := []string{"lkactor", subcommand}
+	connection.VisitAll(func(f *pflag.Flag) {
+		if given := cmd.Flags().Lookup(f.Name); given != nil && given.Changed {
+			variable := strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
+			words = append(words, "--"+f.Name, ShellWord(given.Value.String(), variable))
+		}
+	})
+	return strings.Join(append(words, args...), " ")
+}
+
+// RevokeCommand suggests the shell command that revokes exactly one lease or minimum hold.
+func RevokeCommand(cmd *cobra.Command, lock string, token int64, force bool) string {
+	flags := fmt.Sprintf("--token %d", token)
 	if force {
-		command += " --force"
+		flags = "--force " + flags
 	}
-	return fmt.Sprintf("%s --token %d %s", command, token, lockArgument(lock))
+	return Suggest(cmd, "revoke", flags, LockArgument(lock))
 }
 
-// PoolCommand returns the shell command that applies a subcommand of "lkactor pool" to lock.
-func PoolCommand(subcommand, lock string) string {
-	return "lkactor pool " + subcommand + " " + lockArgument(lock)
+// PoolCommand suggests the shell command that applies a subcommand of "lkactor pool" to lock.
+func PoolCommand(cmd *cobra.Command, subcommand, lock string) string {
+	return Suggest(cmd, "pool "+subcommand, LockArgument(lock))
 }
 
-// lockArgument quotes the name of a lock, and keeps it from being parsed as a flag.
-func lockArgument(lock string) string {
+// LockArgument quotes the name of a lock, and keeps it from being parsed as a flag.
+func LockArgument(lock string) string {
 	if strings.HasPrefix(lock, "-") {
 		return "-- " + ShellWord(lock, "LOCK")
 	}

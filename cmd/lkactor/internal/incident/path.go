@@ -42,11 +42,7 @@ func (f *explainFlags) writePath(cmd *cobra.Command, log *trace.Log, w io.Writer
 		return err
 	}
 
-	start, _ := f.period(log)
-	end := log.Last
-	if isAfter(end, f.to) {
-		end = f.to
-	}
+	start, end := f.covered(log)
 	if isBefore(end, start) { // an idle server records nothing
 		end = start
 	}
@@ -84,14 +80,9 @@ func suggestWait(cmd *cobra.Command, path *critical.Path) string {
 	if lock == "" {
 		return ""
 	}
-	command := "lkactor explain"
+	command := cli.Suggest(cmd, "explain")
 	if source := cmd.Flags().Arg(0); source != "" {
 		command += " " + cli.ShellWord(source, "LOG")
-	}
-	for _, name := range []string{"server", "api-key-file", "ca", "cert", "key"} {
-		if flag := cmd.Flags().Lookup(name); flag.Changed {
-			command += fmt.Sprintf(" --%s %s", name, cli.ShellWord(flag.Value.String(), "VALUE"))
-		}
 	}
 	from := trace.Time{Wall: period.From, Valid: true}
 	to := trace.Time{Wall: period.To, Valid: true}

@@ -97,8 +97,11 @@ func printStored(ctx context.Context, c *client.Client, out *cli.Reporter, prefi
 
 // usedOnHost reports whether a holder, a waiter or the minimum hold of lock is from the given host.
 func usedOnHost(lock *pb.Lock, host string) bool {
-	for _, b := range blockersOf(lock) {
-		if hostOf(b.session()) == host {
+	if lock.MinHold != nil && hostOf(lock.MinHold.Session) == host {
+		return true
+	}
+	for _, h := range lock.Holders {
+		if hostOf(h.Session) == host {
 			return true
 		}
 	}

@@ -12,7 +12,7 @@ import (
 func TestWhyListsTheLocksOfASet(t *testing.T) {
 	c := clitest.StartWideJob(t)
 	why := func(all bool) *waitTree {
-		tree := newWaitTree(c, all)
+		tree := newWaitTree(NewWhy(), c, all)
 		if err := tree.build(t.Context(), "job", false, false); err != nil {
 			t.Fatal(err)
 		}

@@ -55,13 +55,13 @@ that size instead of a holder.`,
 		if len(args) == 0 {
 			return printOverview(ctx, c, out)
 		}
-		tree := newWaitTree(c, all || out.JSON)
+		tree := newWaitTree(cmd, c, all || out.JSON)
 		if err := tree.build(ctx, args[0], onlySession, onlyLock); err != nil {
 			return err
 		}
 		text := strings.TrimSuffix(tree.text.String(), "\n")
 		if tree.blocker != nil {
-			text = fmt.Sprintf("blocked by %s\n%s\n\n%s", tree.blocker, tree.blocker.remedy(), text)
+			text = fmt.Sprintf("blocked by %s\n%s\n\n%s", tree.blocker, tree.blocker.remedy(cmd), text)
 		}
 		fields := cli.Fields{
 			"blocker":         tree.blocker,
@@ -75,16 +75,16 @@ that size instead of a holder.`,
 
 // notInUseError returns the error for a name that matches nothing. Its job may have ended, or may
 // not have reached the service yet.
-func notInUseError(name string, isSession, isLock bool) error {
+func notInUseError(cmd *cobra.Command, name string, isSession, isLock bool) error {
 	word := cli.ShellWord(name, "NAME")
 	var hints string
 	if isLock || !isSession {
-		hints += "\nFor a lock that is free now, run: lkactor explain --lock " + word
+		hints += "\nFor a lock that is free now, run: " + cli.Suggest(cmd, "explain", "--lock", word)
 	}
 	if isSession || !isLock {
-		hints += "\nFor a job that has ended, run: lkactor explain --session " + word
+		hints += "\nFor a job that has ended, run: " + cli.Suggest(cmd, "explain", "--session", word)
 		hints += "\nA Go job may also still be in its client's backlog, where the service cannot see it. " +
-			"To find the busy lock, run: lkactor why"
+			"To find the busy lock, run: " + cli.Suggest(cmd, "why")
 	}
 	return fmt.Errorf("found no open session or lock in use named %q%s", name, hints)
 }

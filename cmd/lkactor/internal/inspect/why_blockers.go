@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/dustin/go-humanize/english"
+	"github.com/spf13/cobra"
 
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
@@ -49,21 +50,6 @@ func (b *blocker) noteLowerSize(lock *pb.Lock, w *pb.Waiter) {
 	}
 }
 
-// blockersOf returns the minimum hold and the holders of lock. It leaves out a circular holder: one
-// that has a slot of a semaphore and waits, through other sessions, for the same semaphore's queue.
-// Only the other holders can make that queue move.
-func blockersOf(lock *pb.Lock) (all []*blocker) {
-	if lock.MinHold != nil {
-		all = append(all, &blocker{lock: lock.Name, size: lock.Size, minHold: lock.MinHold})
-	}
-	for _, h := range lock.Holders {
-		if !h.Circular {
-			all = append(all, &blocker{lock: lock.Name, size: lock.Size, holder: h})
-		}
-	}
-	return all
-}
-
 func (b *blocker) session() *pb.SessionInfo {
 	if b.holder != nil {
 		return b.holder.GetSession()
@@ -79,21 +65,21 @@ func (b *blocker) token() int64 {
 }
 
 // remedy says how to end exactly this lease, minimum hold or pause, or how to undo a lower size.
-func (b *blocker) remedy() string {
+func (b *blocker) remedy(cmd *cobra.Command) string {
 	if b.isPause() {
-		return "an admin can resume it: " + cli.PoolCommand("unset", b.lock)
+		return "an admin can resume it: " + cli.PoolCommand(cmd, "unset", b.lock)
 	}
 	if b.lowered != nil {
 		return fmt.Sprintf("an admin can raise it: %s SIZE\nor return to the jobs' limit: %s",
-			cli.PoolCommand("set", b.lock), cli.PoolCommand("unset", b.lock))
+			cli.PoolCommand(cmd, "set", b.lock), cli.PoolCommand(cmd, "unset", b.lock))
 	}
 	if b.minHold != nil {
-		return "to clear it: " + cli.RevokeCommand(b.lock, b.token(), true)
+		return "to clear it: " + cli.RevokeCommand(cmd, b.lock, b.token(), true)
 	}
 	if b.holder.GetLease().GetRevoked() {
-		return "already revoked; if its work has stopped: " + cli.RevokeCommand(b.lock, b.token(), true)
+		return "already revoked; if its work has stopped: " + cli.RevokeCommand(cmd, b.lock, b.token(), true)
 	}
-	return "to stop it: " + cli.RevokeCommand(b.lock, b.token(), false)
+	return "to stop it: " + cli.RevokeCommand(cmd, b.lock, b.token(), false)
 }
 
 func (b *blocker) String() string {
@@ -146,7 +132,7 @@ func printRootBlockers(ctx context.Context, c *client.Client, out *cli.Reporter)
 	empty := "No session is waiting."
 	if stats.Truncated {
 		cli.PrintLine(stderr, "Too many locks are contended to examine them all. "+
-			"If a stuck job is missing, run 'lkactor why' with its name.")
+			"If a stuck job is missing, run: "+cli.Suggest(out.Cmd, "why", "NAME"))
 		empty = "No root blocker was found."
 	}
 

@@ -11,37 +11,27 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// This file follows the wait-for graph for "lkactor why", from a session or lock to its root
-// blocker. It adds a line to the waitTree for each holder and waiter on the way. Once the tree is
-// full, it goes on only as far as needed to find that blocker.
+// This file writes the wait chains of "lkactor why NAME", with a line for each holder and waiter.
 
-// addSessions adds the wait chain of each matching session, or its locks if it is not waiting.
-func (t *waitTree) addSessions(ctx context.Context, idOrName string) error {
-	foundNothing := t.text.Len() == 0
-	sessions, err := cli.FindSessions(ctx, t.client, idOrName, foundNothing)
-	if err != nil {
-		return err
-	}
+// addSessions adds the wait chain of each session, or its locks if it is not waiting.
+func (t *waitTree) addSessions(ctx context.Context, sessions []*pb.Session) error {
 	if len(sessions) > maxChainLines/2 {
 		// They may not all fit, and the user wants to know about those that wait.
-		isWaiting := func(s *pb.Session) bool { return s.WaitingFor != "" }
 		others := slices.DeleteFunc(slices.Clone(sessions), isWaiting)
-		sessions = slices.DeleteFunc(sessions, func(s *pb.Session) bool { return !isWaiting(s) })
+		sessions = slices.DeleteFunc(slices.Clone(sessions), func(s *pb.Session) bool { return !isWaiting(s) })
 		sessions = append(sessions, others...)
 	}
 	for _, s := range sessions {
 		t.sessions = append(t.sessions, s.Info.Id)
-		if s.WaitingFor != "" {
+		if isWaiting(s) {
 			t.waiting = append(t.waiting, s.Info.Id)
 		}
 		if t.isFull() {
 			t.omittedSessions++
-			if t.blocker != nil || s.WaitingFor == "" {
-				continue
-			}
+			continue
 		}
-		if s.WaitingFor != "" {
-			if _, err := t.addChain(ctx, s.Info.Id, 0); err != nil {
+		if isWaiting(s) {
+			if err := t.addChain(ctx, s.Info.Id, nil, 0); err != nil {
 				return err
 			}
 			continue
@@ -52,7 +42,11 @@ func (t *waitTree) addSessions(ctx context.Context, idOrName string) error {
 				t.chainLines++
 				continue
 			}
-			if err := t.addLock(ctx, l.Lock, 1); err != nil {
+			lock, err := admin.New(t.client).GetLock(ctx, l.Lock)
+			if err != nil {
+				return err
+			}
+			if err := t.addLock(ctx, lock, 1); err != nil {
 				return err
 			}
 		}
@@ -61,48 +55,11 @@ func (t *waitTree) addSessions(ctx context.Context, idOrName string) error {
 }
 
 // addLock adds a lock's holders, their wait chains and its queue.
-func (t *waitTree) addLock(ctx context.Context, name string, depth int) error {
-	lock, err := admin.New(t.client).GetLock(ctx, name)
-	if err != nil {
-		return err
-	}
-	candidates := blockersOf(lock)
-	if len(candidates) == 0 && lock.Size == nil {
-		return nil // the lock is not in use
-	}
-	if depth == 0 {
-		t.lock = lock
-		if len(lock.Waiters) > 0 {
-			t.notePauseAsBlocker(lock, lock.Waiters[0])
-		}
-	}
-	t.locks[name] = cli.APIJSON{Message: lock}
-
+func (t *waitTree) addLock(ctx context.Context, lock *pb.Lock, depth int) error {
+	t.locks[lock.Name] = cli.APIJSON{Message: lock}
 	t.addSize(lock, depth)
-	name = escape.Terminal(name)
-	if lock.MinHold != nil {
-		t.line(depth, "%s is %s", name, cli.FormatMinHold(lock.MinHold))
-	}
-	foundRoot := false
-	for _, h := range lock.Holders {
-		omitted := t.isFull()
-		t.line(depth, "%s is %s", name, cli.FormatHolder(h))
-		if omitted && (foundRoot || t.blocker != nil) {
-			continue
-		}
-		if h.Circular {
-			t.addCircular(h, depth+1)
-			continue
-		}
-		waiting, err := t.addChain(ctx, h.Session.Id, depth+1)
-		if err != nil {
-			return err
-		}
-		if waiting {
-			candidates = slices.DeleteFunc(candidates, func(b *blocker) bool { return b.holder == h })
-		} else {
-			foundRoot = true
-		}
+	if err := t.addHolders(ctx, lock, nil, depth); err != nil {
+		return err
 	}
 	for _, w := range lock.Waiters {
 		if t.isFull() {
@@ -110,11 +67,29 @@ func (t *waitTree) addLock(ctx context.Context, name string, depth int) error {
 		}
 		t.addWaiter(lock, w, depth)
 	}
-	if depth == 0 && lock.WaiterCount > 0 && len(candidates) > 0 {
-		if len(lock.Waiters) > 0 {
-			candidates[0].noteLowerSize(lock, lock.Waiters[0])
+	return nil
+}
+
+// addHolders adds a lock's minimum hold, its holders and their wait chains. chain is the response
+// that lock is from, or nil.
+func (t *waitTree) addHolders(ctx context.Context, lock *pb.Lock, chain *pb.GetWaitChainResponse, depth int) error {
+	name := escape.Terminal(lock.Name)
+	if lock.MinHold != nil {
+		t.line(depth, "%s is %s", name, cli.FormatMinHold(lock.MinHold))
+	}
+	for i, h := range lock.Holders {
+		omitted := t.isFull()
+		t.line(depth, "%s is %s", name, cli.FormatHolder(h))
+		if omitted && i > 0 {
+			continue // counting the omitted lines is not worth a request for each holder
 		}
-		t.noteBlocker(candidates[0])
+		if h.Circular {
+			t.addCircular(h, depth+1)
+			continue
+		}
+		if err := t.addChain(ctx, h.Session.Id, chain, depth+1); err != nil {
+			return err
+		}
 	}
 	return nil
 }
@@ -142,29 +117,18 @@ func describeWait(lock *pb.Lock, w *pb.Waiter) string {
 	return fmt.Sprintf("%s has waited %v for %s", cli.SessionLabel(w.Session), cli.Rounded(w.WaitedFor), awaited)
 }
 
-// addChain adds what a session is waiting for, and reports whether it is waiting.
-func (t *waitTree) addChain(ctx context.Context, sessionID string, depth int) (waiting bool, err error) {
-	chain, err := admin.New(t.client).GetWaitChain(ctx, sessionID)
-	if err != nil && !cli.IsGone(err) {
-		return false, err
+// addChain adds what a session is waiting for, if anything. For chain, see [waitGraph.waitOf].
+func (t *waitTree) addChain(ctx context.Context, sessionID string, chain *pb.GetWaitChainResponse, depth int) error {
+	link, err := t.waitOf(ctx, sessionID, chain)
+	if link == nil {
+		return err
 	}
-	if len(chain.GetLinks()) == 0 {
-		return false, nil
-	}
-	return true, t.addLink(ctx, chain, chain.Links[0], depth)
-}
-
-func (t *waitTree) addLink(
-	ctx context.Context, chain *pb.GetWaitChainResponse, link *pb.GetWaitChainResponse_Link, depth int,
-) error {
-	lock := link.Lock
-	name := escape.Terminal(link.Lock.Name)
-	if link.Waiter.Position == 0 { // redacted
-		t.line(depth, "%s is waiting for a lock outside your prefixes", cli.SessionLabel(link.Waiter.Session))
+	lock := link.lock
+	if link.waiter.Position == 0 { // redacted
+		t.line(depth, "%s is waiting for a lock outside your prefixes", cli.SessionLabel(link.waiter.Session))
 		return nil
 	}
-	t.addWaiter(lock, link.Waiter, depth)
-	t.notePauseAsBlocker(lock, link.Waiter)
+	t.addWaiter(lock, link.waiter, depth)
 	if t.expanded[lock.Name] {
 		return nil
 	}
@@ -174,42 +138,15 @@ func (t *waitTree) addLink(
 
 	// A shared request that is compatible with the holders is blocked by the exclusive requests
 	// ahead of it in the queue (Q1).
-	if link.Waiter.Mode == pb.Mode_MODE_SHARED {
+	if link.waiter.Mode == pb.Mode_MODE_SHARED {
 		for _, w := range lock.Waiters {
-			if w.Position < link.Waiter.Position && w.Mode != pb.Mode_MODE_SHARED {
+			if w.Position < link.waiter.Position && w.Mode != pb.Mode_MODE_SHARED {
 				t.addWaiter(lock, w, depth+1)
 			}
 		}
 	}
-	if lock.MinHold != nil {
-		t.line(depth+1, "%s is %s", name, cli.FormatMinHold(lock.MinHold))
-		t.noteBlocker(blockersOf(lock)[0])
-	}
-	for _, h := range lock.Holders {
-		omitted := t.isFull()
-		t.line(depth+1, "%s is %s", name, cli.FormatHolder(h))
-		if omitted && t.blocker != nil {
-			continue
-		}
-		next := slices.IndexFunc(chain.Links, func(l *pb.GetWaitChainResponse_Link) bool {
-			return l.Waiter.Session.Id == h.Session.Id
-		})
-		var err error
-		switch {
-		case h.Circular:
-			t.addCircular(h, depth+2)
-		case next >= 0:
-			err = t.addLink(ctx, chain, chain.Links[next], depth+2)
-		case slices.Contains(chain.ContinuesAt, h.Session.Id):
-			_, err = t.addChain(ctx, h.Session.Id, depth+2)
-		default:
-			b := &blocker{lock: lock.Name, size: lock.Size, holder: h}
-			b.noteLowerSize(lock, link.Waiter)
-			t.noteBlocker(b)
-		}
-		if err != nil {
-			return err
-		}
+	if err := t.addHolders(ctx, lock, link.chain, depth+1); err != nil {
+		return err
 	}
 	if n := int(lock.HolderCount) - len(lock.Holders); n > 0 {
 		t.line(depth+1, "(%d more of its holders not shown)", n)

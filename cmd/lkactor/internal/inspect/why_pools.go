@@ -41,11 +41,12 @@ func printPausedPools(ctx context.Context, c *client.Client, out *cli.Reporter) 
 		return err
 	}
 	if len(pools) == 1 {
-		return out.Print(nil, "an admin can resume it: %s", cli.PoolCommand("unset", pools[0].Name))
+		return out.Print(nil, "an admin can resume it: %s", cli.PoolCommand(out.Cmd, "unset", pools[0].Name))
 	}
-	advice := "an admin can resume one: lkactor pool unset LOCK"
+	advice := "an admin can resume one: " + cli.PoolCommand(out.Cmd, "unset", "LOCK")
 	if n := len(pools) - len(shown); n > 0 {
-		advice = fmt.Sprintf("(%s not shown; see 'lkactor pool list')\n%s", english.Plural(n, "more pool", ""), advice)
+		advice = fmt.Sprintf("%s not shown; to see all, run: %s\n%s",
+			english.Plural(n, "more pool", ""), cli.Suggest(out.Cmd, "pool list"), advice)
 	}
 	return out.Print(nil, "%s", advice)
 }
@@ -71,21 +72,18 @@ func (t *waitTree) notePaused(lock string) {
 	}
 }
 
-// notePauseAsBlocker records the pause of lock as the root blocker if w would go on waiting after
-// all the holders had left. That is so if w wants a slot, or is queued behind a request that does,
-// because no request overtakes a paused one (N16). Call it before following the holders, because
-// the first root blocker counts.
-func (t *waitTree) notePauseAsBlocker(lock *pb.Lock, w *pb.Waiter) {
+// waitsForPause reports whether a pause would keep w waiting after all the holders of lock had
+// left. That is so if w wants a slot, or is queued behind a request that does, because no request
+// overtakes a paused one (N16).
+func waitsForPause(lock *pb.Lock, w *pb.Waiter) bool {
 	wantsSlotFirst := func(other *pb.Waiter) bool { return other.Limit > 0 && other.Position < w.Position }
-	if cli.IsPause(lock.Size) && (w.Limit > 0 || slices.ContainsFunc(lock.Waiters, wantsSlotFirst)) {
-		t.noteBlocker(pauseOf(lock.Name))
-	}
+	return cli.IsPause(lock.Size) && (w.Limit > 0 || slices.ContainsFunc(lock.Waiters, wantsSlotFirst))
 }
 
 // pausedRequests returns the paused pools of which s still needs a slot. It leaves out those whose
 // slot s has already taken, and keeps while it waits for its other locks.
 func pausedRequests(s *pb.Session) (pools []string) {
-	for _, l := range s.Requested {
+	for _, l := range s.GetRequested() {
 		if cli.IsPause(l.Size) && l.Limit > 0 && l.State != pb.RequestedLock_STATE_KEPT {
 			pools = append(pools, l.Lock)
 		}
@@ -103,6 +101,6 @@ func (t *waitTree) addResumeCommands() {
 			t.addOmission(0, english.Plural(len(others)-i, "more paused pool", ""))
 			break
 		}
-		t.print(0, "an admin can resume %s: %s", escape.Terminal(lock), cli.PoolCommand("unset", lock))
+		t.print(0, "an admin can resume %s: %s", escape.Terminal(lock), cli.PoolCommand(t.cmd, "unset", lock))
 	}
 }

@@ -24,14 +24,14 @@ func check(t *testing.T, err error) {
 // name".
 func why(t *testing.T, c *client.Client, name string) string {
 	t.Helper()
-	tree := newWaitTree(c, false)
+	tree := newWaitTree(NewWhy(), c, false)
 	check(t, tree.build(t.Context(), name, false, false))
 	if tree.blocker == nil {
 		return tree.text.String()
 	}
 	object, err := json.Marshal(tree.blocker)
 	check(t, err)
-	return fmt.Sprintf("%s\nblocked by %s\n%s\n%s", object, tree.blocker, tree.blocker.remedy(), &tree.text)
+	return fmt.Sprintf("%s\nblocked by %s\n%s\n%s", object, tree.blocker, tree.blocker.remedy(tree.cmd), &tree.text)
 }
 
 func TestWhyNamesAPause(t *testing.T) {

@@ -45,10 +45,6 @@ func (t *waitTree) addRequests(ctx context.Context) error {
 		t.requests = append(t.requests, cli.APIJSON{Message: s})
 		for _, pool := range pausedRequests(s) {
 			t.notePaused(pool)
-			if i == 0 && !t.blocker.isPause() {
-				// The job may be queued for another lock, but stopping that holder would not start it.
-				t.blocker = pauseOf(pool)
-			}
 		}
 		if s.RequestedCount > 1 || !t.blocker.needsResize() {
 			t.print(0, "")
@@ -57,8 +53,8 @@ func (t *waitTree) addRequests(ctx context.Context) error {
 			t.addRequestedLocks(s)
 		}
 		if !t.blocker.needsResize() {
-			t.print(0, "to stop the waiting job %s: lkactor revoke --session %s",
-				cli.SessionLabel(s.Info), cli.ShellWord(id, "SESSION"))
+			t.print(0, "to stop the waiting job %s: %s",
+				cli.SessionLabel(s.Info), cli.Suggest(t.cmd, "revoke", "--session", cli.ShellWord(id, "SESSION")))
 		}
 
 		if rest := len(t.waiting) - i - 1; !t.all && rest > 0 {

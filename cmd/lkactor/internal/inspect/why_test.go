@@ -58,7 +58,7 @@ func TestWhyShortensAConvoy(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			service.queries = 0
-			short := newWaitTree(c, false)
+			short := newWaitTree(NewWhy(), c, false)
 			if err := short.build(t.Context(), name, false, false); err != nil {
 				t.Fatal(err)
 			}
@@ -73,7 +73,7 @@ func TestWhyShortensAConvoy(t *testing.T) {
 				t.Errorf("sent %d queries, want at most 150", service.queries)
 			}
 
-			full := newWaitTree(c, true)
+			full := newWaitTree(NewWhy(), c, true)
 			if err := full.build(t.Context(), name, false, false); err != nil {
 				t.Fatal(err)
 			}
@@ -86,7 +86,7 @@ func TestWhyShortensAConvoy(t *testing.T) {
 
 func TestWhyHintsAtEachPossibleKindOfName(t *testing.T) {
 	for _, only := range []struct{ session, lock bool }{{}, {session: true}, {lock: true}} {
-		text := notInUseError("x", only.session, only.lock).Error()
+		text := notInUseError(NewWhy(), "x", only.session, only.lock).Error()
 		offersLock := strings.Contains(text, "explain --lock x")
 		offersClient := strings.Contains(text, "explain --session x")
 		if strings.Contains(text, "in its client's backlog") != offersClient {
@@ -96,4 +96,29 @@ func TestWhyHintsAtEachPossibleKindOfName(t *testing.T) {
 			t.Errorf("%+v: got %q", only, text)
 		}
 	}
+}
+
+func TestWhyIgnoresWhatBlocksAYoungerHolder(t *testing.T) {
+	service := &convoy{Machine: machine.NewLive()}
+	c := client.New(service)
+	defer c.Close()
+	wantNoBlocker := func(name string) {
+		t.Helper()
+		if got := why(t, c, name); strings.Contains(got, "blocked by") {
+			t.Errorf("want no root blocker for %s, got\n%s", name, got)
+		}
+	}
+
+	service.add("hung", "pool")
+	service.add("healthy", "deploy")
+	service.add("younger", "pool", "deploy")
+	wantNoBlocker("pool")
+
+	service.add("writer")
+	exclusive := &pb.AcquireRequest{SessionId: "id3", Seq: 1, Lock: "pool"}
+	service.Apply(&pb.Command{Kind: &pb.Command_Request{Request: &pb.Request{Op: &pb.Request_Acquire{Acquire: exclusive}}}})
+	wantNoBlocker("hung")
+	clitest.WantTexts(t, why(t, c, "pool"), "blocked by hung", "deploy is held by healthy")
+	clitest.WantTexts(t, why(t, c, "writer"), "blocked by hung")
+	clitest.WantTexts(t, why(t, c, "younger"), "blocked by healthy")
 }

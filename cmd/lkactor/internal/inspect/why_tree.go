@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/dustin/go-humanize/english"
+	"github.com/spf13/cobra"
 
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
@@ -24,11 +25,13 @@ const (
 )
 
 // A waitTree is the output of "lkactor why NAME": the part of the wait-for graph around a session
-// or lock, as indented text. Its main result is a root blocker. Once the text is full, the tree
-// sends only the requests that it needs to find one. The other why_*.go files each add a part of
-// the text, in the order of build.
+// or lock, as indented text. The other why_*.go files each add a part of the text, in the order of
+// build.
 type waitTree struct {
-	client   *client.Client
+	waitGraph
+	cmd     *cobra.Command // has the flags for suggested commands
+	blocker *blocker       // the root blocker, or nil; it is found before any text is added
+
 	text     bytes.Buffer
 	locks    map[string]cli.APIJSON // all locks in the text, by name
 	expanded map[string]bool        // locks whose holders are in the text
@@ -37,7 +40,6 @@ type waitTree struct {
 	waiting  []string               // IDs of those that are waiting
 	requests []cli.APIJSON          // the waiting sessions whose requests are in the text
 	lock     *pb.Lock               // the lock that the user asked about, or nil
-	blocker  *blocker               // the first root blocker found, or nil
 	refusing []cli.APIJSON          // the refusing leases in the text
 	paused   []string               // the paused pools in the text
 
@@ -46,35 +48,40 @@ type waitTree struct {
 	omittedSessions int
 }
 
-func newWaitTree(c *client.Client, all bool) *waitTree {
+func newWaitTree(cmd *cobra.Command, c *client.Client, all bool) *waitTree {
 	return &waitTree{
-		client:   c,
-		all:      all,
-		locks:    make(map[string]cli.APIJSON),
-		expanded: make(map[string]bool),
-		listed:   make(map[string]bool),
+		waitGraph: waitGraph{client: c, chains: make(map[string]*pb.GetWaitChainResponse)},
+		cmd:       cmd,
+		all:       all,
+		locks:     make(map[string]cli.APIJSON),
+		expanded:  make(map[string]bool),
+		listed:    make(map[string]bool),
 	}
 }
 
 // build adds everything about the lock and the sessions of the given name.
 func (t *waitTree) build(ctx context.Context, name string, onlySession, onlyLock bool) error {
-	var denied error // set if the user may not see a lock of this name; it may still name a session
-	if onlyLock || !onlySession {
-		if err := t.addLock(ctx, name, 0); errors.Is(err, client.ErrPermissionDenied) {
-			denied = err
-		} else if err != nil {
-			return err
-		}
+	s, err := findSubject(ctx, t.client, name, onlySession, onlyLock)
+	if err != nil && !errors.Is(err, client.ErrPermissionDenied) {
+		return err
 	}
-	if onlySession || !onlyLock {
-		if err := t.addSessions(ctx, name); err != nil {
-			return err
-		}
+	if s.isEmpty() {
+		return errors.Join(notInUseError(t.cmd, name, onlySession, onlyLock), err)
 	}
-	if t.text.Len() == 0 {
-		return errors.Join(notInUseError(name, onlySession, onlyLock), denied)
+	t.lock = s.lock
+	t.blocker, err = t.rootBlocker(ctx, s)
+	if err != nil {
+		return err
 	}
 
+	if s.lock != nil {
+		if err := t.addLock(ctx, s.lock, 0); err != nil {
+			return err
+		}
+	}
+	if err := t.addSessions(ctx, s.sessions); err != nil {
+		return err
+	}
 	t.addOmissions()
 	if err := t.addRequests(ctx); err != nil {
 		return err
@@ -119,12 +126,5 @@ func (t *waitTree) print(depth int, format string, args ...any) {
 func (t *waitTree) noteLock(lock *pb.Lock) {
 	if _, ok := t.locks[lock.Name]; !ok {
 		t.locks[lock.Name] = cli.APIJSON{Message: lock}
-	}
-}
-
-// noteBlocker records a root blocker, unless one has been found already.
-func (t *waitTree) noteBlocker(b *blocker) {
-	if t.blocker == nil {
-		t.blocker = b
 	}
 }

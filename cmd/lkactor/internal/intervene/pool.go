@@ -49,7 +49,7 @@ already waiting. The size 0 pauses the pool.`,
 }
 
 // redirectPauseAndResume names the real command for two subcommands that users are likely to guess.
-func redirectPauseAndResume(_ *cobra.Command, args []string) error {
+func redirectPauseAndResume(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}
@@ -59,9 +59,9 @@ func redirectPauseAndResume(_ *cobra.Command, args []string) error {
 	}
 	switch args[0] {
 	case "pause":
-		return fmt.Errorf("to pause a pool, run: %s 0", cli.PoolCommand("set", lock))
+		return fmt.Errorf("to pause a pool, run: %s 0", cli.PoolCommand(cmd, "set", lock))
 	case "resume":
-		return fmt.Errorf("to resume a pool, run: %s", cli.PoolCommand("unset", lock))
+		return fmt.Errorf("to resume a pool, run: %s", cli.PoolCommand(cmd, "unset", lock))
 	}
 	return nil
 }
@@ -117,7 +117,7 @@ raise a pool whose slots stand for something, such as the GPUs of a machine.`,
 			return fmt.Errorf("%w\n%s\nIf the name is right and such jobs come later, add --force", err, onlySemaphores)
 		}
 		if err != nil {
-			return resizeError(err)
+			return resizeError(cmd, err)
 		}
 		if err := printResize(out, args[0], &size, result); err != nil || !cmd.Flags().Changed("wait") {
 			return err
@@ -142,7 +142,7 @@ func awaitSize(cmd *cobra.Command, c *client.Client, lock string, size uint32, w
 		case err != nil:
 			return err
 		case pool.Size == nil || *pool.Size != size:
-			return fmt.Errorf("the size of %q has been changed again; see 'lkactor pool list'", lock)
+			return fmt.Errorf("the size of %q has been changed again; to see it, run: %s", lock, cli.Suggest(cmd, "pool list"))
 		case pool.HolderCount <= size:
 			return nil
 		case !time.Now().Before(deadline):
@@ -180,10 +180,10 @@ this lowers the pool as 'lkactor pool set' would.`,
 	return cli.ClientCommand(cmd, func(ctx context.Context, c *client.Client, args []string) error {
 		result, err := admin.New(c).UnsetPoolSize(ctx, args[0])
 		if errors.Is(err, admin.ErrNotPool) {
-			return fmt.Errorf("no size is stored for %q; check the name with 'lkactor pool list'", args[0])
+			return fmt.Errorf("no size is stored for %q; to check the name, run: %s", args[0], cli.Suggest(cmd, "pool list"))
 		}
 		if err != nil {
-			return resizeError(err)
+			return resizeError(cmd, err)
 		}
 		return printResize(out, args[0], nil, result)
 	})
@@ -191,10 +191,10 @@ this lowers the pool as 'lkactor pool set' would.`,
 
 // resizeError adds advice to an unknown outcome. The request may still be on its way, so it can
 // overwrite a later change, and one look at the size does not settle the matter.
-func resizeError(err error) error {
+func resizeError(cmd *cobra.Command, err error) error {
 	if errors.Is(err, client.ErrOutcomeUnknown) {
 		return fmt.Errorf("%w\nThe size may have changed or may still change, even after a later 'lkactor pool set'.\n"+
-			"Check 'lkactor pool list' now and again later", err)
+			"Check it now and again later: %s", err, cli.Suggest(cmd, "pool list"))
 	}
 	return err
 }
@@ -223,11 +223,11 @@ func printResize(out *cli.Reporter, lock string, size *uint32, r *admin.ResizeRe
 		lines = append(lines, "The running jobs go on, and "+cli.NextStart(r.HolderCount, slots)+".")
 	}
 	if r.VictimCount > 0 {
-		lines = append(lines, fmt.Sprintf("The change caused a deadlock, and aborted %s; see 'lkactor explain --problems'.",
-			english.Plural(int(r.VictimCount), "waiting job", "")))
+		lines = append(lines, fmt.Sprintf("The change caused a deadlock, and aborted %s; for details, run: %s",
+			english.Plural(int(r.VictimCount), "waiting job", ""), cli.Suggest(out.Cmd, "explain", "--problems")))
 	}
 	if cli.IsPause(size) {
-		lines = append(lines, "To resume it: "+cli.PoolCommand("unset", lock))
+		lines = append(lines, "To resume it: "+cli.PoolCommand(out.Cmd, "unset", lock))
 	}
 	fields := cli.Fields{
 		"lock":         lock,

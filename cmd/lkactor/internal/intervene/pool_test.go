@@ -54,7 +54,7 @@ func TestResizeMentionsRunningJobsOnlyIfTheyExceedTheSize(t *testing.T) {
 }
 
 func TestResizeErrors(t *testing.T) {
-	unknown := cli.ServiceError(resizeError(client.ErrOutcomeUnknown))
+	unknown := cli.ServiceError(resizeError(new(cobra.Command), client.ErrOutcomeUnknown))
 	clitest.WantTexts(t, unknown.Error(), "may still change, even after a later", "now and again later")
 
 	_, c := clitest.NewFleet(t)
@@ -62,7 +62,7 @@ func TestResizeErrors(t *testing.T) {
 		clitest.Resize(t, c, fmt.Sprint("pool", i), 1)
 	}
 	_, err := admin.New(c).SetPoolSize(t.Context(), "another", 1, true)
-	full := cli.ServiceError(resizeError(err))
+	full := cli.ServiceError(resizeError(new(cobra.Command), err))
 	clitest.WantTexts(t, full.Error(), "10000 locks have a stored size", "unset one")
 
 	for _, err := range []error{unknown, full} {

@@ -43,7 +43,9 @@ func (t target) String() string {
 	return cli.FormatHolding(t.session, t.lock)
 }
 
-func (t target) forceCommand() string { return cli.RevokeCommand(t.lock, t.token, true) }
+func (t target) forceCommand(cmd *cobra.Command) string {
+	return cli.RevokeCommand(cmd, t.lock, t.token, true)
+}
 
 func (f revokeFlags) selects(t target) bool {
 	matchesToken := f.token == 0 || f.token == t.token
@@ -71,7 +73,9 @@ requires a token or a session ID; without one, it prints the command to run.
 
 With --session and no LOCK, cancel the session's queued request and revoke all
 its leases. With --force, also end the session; a waiting job then queues again.
-With both --session and LOCK, revoke only that session's lease on the lock.`,
+With both --session and LOCK, revoke only that session's lease on the lock.
+If a name matches several sessions, or several holders of LOCK, the command
+fails and revokes nothing.`,
 		Example: `  lkactor revoke --token 41 exports/daily
   lkactor revoke --force --token 41 exports/daily
   lkactor revoke --session nightly-report`,
@@ -116,7 +120,16 @@ func revokeLock(ctx context.Context, c *client.Client, out *cli.Reporter, name s
 
 	identified := len(targets) > 0 && flags.identifies(targets[0])
 	if flags.force && len(targets) > 0 && !identified {
-		return inexactForceError(targets)
+		return inexactForceError(out.Cmd, targets)
+	}
+	if flags.session != "" && len(targets) > 1 {
+		return fmt.Errorf("%d holders of %q are named %q; choose one with --token. To list them, run: %s",
+			len(targets), name, flags.session, cli.Suggest(out.Cmd, "locks", cli.LockArgument(name)))
+	}
+	skipped := int(lock.HolderCount) - len(lock.Holders)
+	if flags.session != "" && len(targets) == 1 && skipped > 0 && !identified {
+		return fmt.Errorf("%q has %d more holders than can be listed, which may also be named %q\nFor %s, run:\n  %s",
+			name, skipped, flags.session, targets[0], cli.RevokeCommand(out.Cmd, name, targets[0].token, false))
 	}
 	for _, t := range targets {
 		if err := revokeLease(ctx, c, out, t, flags.force); err != nil {
@@ -124,7 +137,6 @@ func revokeLock(ctx context.Context, c *client.Client, out *cli.Reporter, name s
 		}
 	}
 
-	skipped := int(lock.HolderCount) - len(lock.Holders)
 	switch {
 	case skipped > 0 && !identified:
 		return fmt.Errorf("%q has %d more holders than can be listed; repeat the command later", name, skipped)
@@ -139,10 +151,10 @@ func revokeLock(ctx context.Context, c *client.Client, out *cli.Reporter, name s
 }
 
 // inexactForceError lists the command for each target, in place of one that could hit a successor.
-func inexactForceError(targets []target) error {
+func inexactForceError(cmd *cobra.Command, targets []target) error {
 	var commands strings.Builder
 	for _, t := range targets {
-		fmt.Fprintf(&commands, "\nFor %s, run:\n  %s", t, t.forceCommand())
+		fmt.Fprintf(&commands, "\nFor %s, run:\n  %s", t, t.forceCommand(cmd))
 	}
 	return cli.Exitf(cli.ExitUsage, "%s%s", inexactForce, &commands)
 }
@@ -150,7 +162,7 @@ func inexactForceError(targets []target) error {
 // revokeLease revokes one lease or minimum hold, and prints the result.
 func revokeLease(ctx context.Context, c *client.Client, out *cli.Reporter, t target, force bool) error {
 	if t.minHold != nil && !force {
-		return fmt.Errorf("%q is %s; to clear it, run:\n  %s", t.lock, cli.FormatMinHold(t.minHold), t.forceCommand())
+		return fmt.Errorf("%q is %s; to clear it, run:\n  %s", t.lock, cli.FormatMinHold(t.minHold), t.forceCommand(out.Cmd))
 	}
 	revoked, err := admin.New(c).Revoke(ctx, t.lock, client.Token(t.token), force)
 	if err != nil {
@@ -171,7 +183,7 @@ func revokeLease(ctx context.Context, c *client.Client, out *cli.Reporter, t tar
 		if t.session.Metadata[cli.LockCountKey] != "" {
 			text += " Nothing stops the work of 'lkactor acquire'."
 		}
-		text += "\nIf its work has stopped, pass the lock on at once: " + t.forceCommand()
+		text += "\nIf its work has stopped, pass the lock on at once: " + t.forceCommand(out.Cmd)
 	}
 	_ = out.Print(revocation(t.session, t.lock, t.token, revoked), "%s", text) // Run reports a failed write
 	return nil
@@ -185,13 +197,14 @@ func revokeSession(ctx context.Context, c *client.Client, out *cli.Reporter, idO
 	case len(sessions) == 0:
 		return fmt.Errorf("session %q not found", idOrName)
 	case len(sessions) > 1:
-		return fmt.Errorf("%d sessions are named %q; use an ID from 'lkactor sessions'", len(sessions), idOrName)
+		return fmt.Errorf("%d sessions are named %q; use an ID. To list them, run: %s",
+			len(sessions), idOrName, cli.Suggest(out.Cmd, "sessions"))
 	}
 
 	info := sessions[0].Info
 	if force && idOrName != info.Id {
-		return cli.Exitf(cli.ExitUsage, "%s\nFor %s, run:\n  lkactor revoke --force --session %s",
-			inexactForce, cli.HolderLabel(info), cli.ShellWord(info.Id, "SESSION"))
+		return cli.Exitf(cli.ExitUsage, "%s\nFor %s, run:\n  %s", inexactForce, cli.HolderLabel(info),
+			cli.Suggest(out.Cmd, "revoke", "--force", "--session", cli.ShellWord(info.Id, "SESSION")))
 	}
 	leases, err := admin.New(c).RevokeSession(ctx, info.Id, force)
 	// If a forced revocation was retried, the first attempt may already have ended the session.

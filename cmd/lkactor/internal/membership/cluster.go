@@ -107,7 +107,7 @@ the addresses in --server belong to different clusters.`,
 		if err := checkLeader(status); err != nil {
 			return err
 		}
-		return checkRedundancy(status)
+		return checkRedundancy(cmd, status)
 	}
 	return cmd
 }
@@ -190,19 +190,19 @@ func hasDNSFailure(m *pb.Member) bool { return cli.IsDNSFailure(m.Error) }
 
 // checkRedundancy returns an error that says what to do about each server that takes no part in
 // the cluster, or nil if there is none.
-func checkRedundancy(cluster *pb.ClusterStatus) error {
+func checkRedundancy(cmd *cobra.Command, cluster *pb.ClusterStatus) error {
 	var faults []string
 	for _, m := range cluster.Members {
 		switch {
 		case hasDNSFailure(m):
 			faults = append(faults, fmt.Sprintf("%q is unreachable: %s, or if it is gone for good, run: %s",
-				m.Name, dnsHint, memberCommand("replace", m)))
+				m.Name, dnsHint, memberCommand(cmd, "replace", m)))
 		case m.Error != "":
 			faults = append(faults, fmt.Sprintf("%q is unreachable (down, frozen or cut off): start or restart it, "+
-				"check the network, or if it has lost its directory, run: %s", m.Name, memberCommand("replace", m)))
+				"check the network, or if it has lost its directory, run: %s", m.Name, memberCommand(cmd, "replace", m)))
 		case !m.Voter:
 			faults = append(faults, fmt.Sprintf("%q is not a voter yet: unless it is being added now, run: %s",
-				m.Name, memberCommand("add", m)))
+				m.Name, memberCommand(cmd, "add", m)))
 		case m.Problem != "":
 			faults = append(faults, fmt.Sprintf("%q %s: if that lasts, read its log and check its disk and network",
 				m.Name, m.Problem))
@@ -210,7 +210,7 @@ func checkRedundancy(cluster *pb.ClusterStatus) error {
 	}
 	for _, m := range cluster.NotAdded {
 		faults = append(faults, fmt.Sprintf("%q is in --cluster but was never added: start it and run: %s",
-			m.Name, memberCommand("add", m)))
+			m.Name, memberCommand(cmd, "add", m)))
 	}
 	if len(faults) == 0 {
 		return nil
@@ -220,10 +220,10 @@ func checkRedundancy(cluster *pb.ClusterStatus) error {
 }
 
 // memberCommand returns a command that is safe to paste, whatever the server has reported.
-func memberCommand(action string, m *pb.Member) string {
+func memberCommand(cmd *cobra.Command, action string, m *pb.Member) string {
 	name := cli.ShellWord(m.Name, "NAME")
 	address := cli.ShellWord(m.Address, "ADDRESS")
-	return fmt.Sprintf("lkactor cluster %s %s %s", action, name, address)
+	return cli.Suggest(cmd, "cluster "+action, name, address)
 }
 
 func printCluster(out *cli.Reporter, cluster *pb.ClusterStatus) error {

@@ -44,8 +44,12 @@ func TestWarningOnlyIfOneVoterRemains(t *testing.T) {
 }
 
 func TestSuggestedCommandQuotesWhatTheServerReports(t *testing.T) {
-	got := memberCommand("add", &pb.Member{Name: "a;id", Address: "h:1\nid"})
-	if want := `lkactor cluster add 'a;id' "${ADDRESS:?}"`; !strings.Contains(got, want) {
+	cmd := newClusterStatus()
+	if err := cmd.Flags().Set("server", "locks:1"); err != nil {
+		t.Fatal(err)
+	}
+	got := memberCommand(cmd, "add", &pb.Member{Name: "a;id", Address: "h:1\nid"})
+	if want := `lkactor cluster add --server locks:1 'a;id' "${ADDRESS:?}"`; !strings.Contains(got, want) {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/spf13/cobra"
+
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -34,7 +36,7 @@ func TestStatusFailsWithoutRedundancy(t *testing.T) {
 	with := func(m *pb.Member) *pb.ClusterStatus {
 		return &pb.ClusterStatus{Leader: "a", Members: []*pb.Member{leader, m}}
 	}
-	if err := checkRedundancy(with(&pb.Member{Name: "b", Voter: true, Lag: 3})); err != nil {
+	if err := checkRedundancy(new(cobra.Command), with(&pb.Member{Name: "b", Voter: true, Lag: 3})); err != nil {
 		t.Errorf("a healthy cluster: %v", err)
 	}
 	for want, cluster := range map[string]*pb.ClusterStatus{
@@ -46,7 +48,7 @@ func TestStatusFailsWithoutRedundancy(t *testing.T) {
 			NotAdded: []*pb.Member{{Name: "b", Address: "b:1"}},
 		},
 	} {
-		err := checkRedundancy(cluster)
+		err := checkRedundancy(new(cobra.Command), cluster)
 		if cli.ExitCode(err) != 1 || !regexp.MustCompile(want).MatchString(err.Error()) {
 			t.Errorf("got %v, want exit code 1 and %q", err, want)
 		}
@@ -59,7 +61,7 @@ func TestStatusNamesADNSFailure(t *testing.T) {
 		for _, err := range []error{
 			checkLeader(&pb.ClusterStatus{Members: members}),
 			checkLeader(&pb.ClusterStatus{Members: members, Leader: "a"}),
-			checkRedundancy(&pb.ClusterStatus{Members: members, Leader: "b"}),
+			checkRedundancy(new(cobra.Command), &pb.ClusterStatus{Members: members, Leader: "b"}),
 		} {
 			if text := err.Error(); !strings.Contains(text, "name servers") || strings.Contains(text, "firewall") {
 				t.Errorf("after %q, the error is %q", cause, text)
