@@ -142,6 +142,7 @@ func (s *Session) close() error {
 	if errors.Is(err, ErrSessionNotFound) {
 		err = nil
 	}
+	s.noteRevocation(unverified, resp)
 	// A loss takes precedence, because it means that the work may have been unprotected.
 	if lost := s.findLosses(unverified, resp); lost != nil {
 		return lost
@@ -220,6 +221,23 @@ func (s *Session) sendClose(timeout time.Duration, expired bool) (*pb.CloseSessi
 	req := &pb.CloseSessionRequest{SessionId: s.id, Expired: expired}
 	r, err := send(&pb.Request{Op: &pb.Request_CloseSession{CloseSession: req}})
 	return r.GetCloseSession(), err
+}
+
+// noteRevocation calls stopJob if resp shows that an operator has revoked one of the leases since
+// the last keepalive. That is no loss, but a job that has failed must not be repeated.
+func (s *Session) noteRevocation(leases []*Lease, resp *pb.CloseSessionResponse) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	// A deadlock revokes leases too, and only the grant of the last acquire rules one out (N8).
+	if !slices.ContainsFunc(leases, func(l *Lease) bool { return l.seq == s.seq }) {
+		return
+	}
+	for _, l := range leases {
+		if l.findIn(resp.GetLeases()).GetRevoked() {
+			s.stopJob(fmt.Errorf("lock %q, token %d: %w", l.Lock(), l.Token(), ErrRevoked))
+			return
+		}
+	}
 }
 
 // findLosses returns an error for each of the leases that is proven to have ended early. The

@@ -163,13 +163,16 @@ func (r *runner) run(ctx context.Context) (err error) {
 // finish closes the job's session, if it has one. It returns err with any revocation that err does
 // not report yet.
 func (r *runner) finish(err error) error {
-	if r.session == nil {
+	s := r.session
+	if s == nil {
 		return err
 	}
-	if stop := r.session.jobStopCause(); errors.Is(stop, ErrRevoked) && !r.result.Skipped {
+	wasStopped := s.jobStopCause() != nil && !r.result.Skipped
+	err = joinLoss(err, r.closeSession())
+	// A revocation that only the close reveals does not fail work that has succeeded.
+	if stop := s.jobStopCause(); errors.Is(stop, ErrRevoked) && (wasStopped || err != nil) {
 		err = joinLoss(err, stop)
 	}
-	err = joinLoss(err, r.closeSession())
 	r.pending.End(r.result.Started)
 	return err
 }

@@ -79,6 +79,21 @@ func TestVictimThatLearnsOfAForcedRevocationDoesNotStartOver(t *testing.T) {
 	})
 }
 
+func TestDeadlockThatOnlyTheCloseRevealsIsNoRevocation(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, other *client.Client) {
+		older := open(t, other, "older")
+		acquire(t, older, "A")
+		err := run(t.Context(), spy.client, claims("B"), func(_ context.Context, g *client.Group) error {
+			enqueue(t, older, "B")
+			spy.on("acquire", spy.loseResponse)
+			spy.on("cancel_acquire", spy.delayResponse(time.Millisecond))
+			_, err := g.Acquire(timeout(t, time.Second), "A")
+			return err
+		})
+		wantOtherError(t, err, client.ErrRevoked)
+	})
+}
+
 func TestCloseContinuesForOneTTLWhileTheClientIsOpen(t *testing.T) {
 	const ttl, inClose = time.Minute, 5 * time.Second
 	for closeClientAfter, want := range map[time.Duration]time.Duration{ttl / 2: ttl / 2, 2 * ttl: ttl} {

@@ -646,3 +646,17 @@ func TestActorCanUseItsChildDuringASlowStop(t *testing.T) {
 		})
 	}
 }
+
+func TestVictimWhoseProducerPanicsDoesNotStartOver(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		startOlderRival(h)
+		p := h.newParent(noRestarts)
+		p.run(job.Task{Name: "victim", Locks: claims("L"), Actor: func(g *client.Group) *actor.Props {
+			return actor.PropsFromProducer(func() actor.Actor {
+				_, err := g.Acquire(g.Context(), "M")
+				panic(err)
+			})
+		}})
+		wantEqual(t, "attempts", p.done().Attempts, 1)
+	})
+}

@@ -1035,3 +1035,21 @@ func TestSiblingRestartDoesNotUndoARevocation(t *testing.T) {
 		wantError(t, p.result(), client.ErrRevoked)
 	})
 }
+
+func TestRevocationThatOnlyTheCloseRevealsPreventsARestart(t *testing.T) {
+	for panics, want := range map[bool]error{true: client.ErrRevoked, false: nil} {
+		inBubble(t, func(t *testing.T, h *harness) {
+			p := h.newParent()
+			p.run(job.Task{Name: "a", Locks: claims("L"), Func: func(context.Context, *client.Group) error {
+				h.revokeAll("a")
+				if panics {
+					panic("bug")
+				}
+				return nil
+			}})
+			done := p.done()
+			wantError(t, done.Err, want)
+			wantEqual(t, "attempts", done.Attempts, 1)
+		})
+	}
+}
