@@ -92,13 +92,17 @@ func (s *Source) IsWithin(path string) bool {
 	if err != nil {
 		return false
 	}
-	for own := s.path; ; own = filepath.Dir(own) {
-		if info, err := os.Stat(own); err == nil && os.SameFile(info, target) {
-			return true
-		}
-		if filepath.Dir(own) == own {
+	// The source's path may be relative, so recognize the root by its being its own parent.
+	var child fs.FileInfo
+	for own := s.path; ; own = filepath.Join(own, "..") {
+		info, err := os.Stat(own)
+		if err != nil || os.SameFile(info, child) {
 			return false
 		}
+		if os.SameFile(info, target) {
+			return true
+		}
+		child = info
 	}
 }
 

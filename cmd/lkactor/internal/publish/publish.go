@@ -82,7 +82,8 @@ func (p *publishFlags) run(cmd *cobra.Command, source, target string) error {
 	// Here cp would add the file to the directory, but a publication replaces all of DEST.
 	if src.Files().FileName() != "" && namesDirectory(target) {
 		return cli.Exitf(cli.ExitUsage, "the file %s would replace everything in %s\nPublish a directory with all "+
-			"the files, or choose a DEST that is no directory and has no final slash.", source, target)
+			"the files. To replace them with this file, remove a local DEST first, and omit any final slash.",
+			source, target)
 	}
 	dest, err := openDestination(ctx, target, p.encryption.sse)
 	if err != nil {
