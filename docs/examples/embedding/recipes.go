@@ -83,11 +83,34 @@ type dag struct {
 }
 
 // newDAG takes over the tasks of s. Their names must be unique among all DAGs and the same in every
-// run, and their locks must not have Once.
+// run, and their locks must not have Once. If a name is repeated or unknown, no task runs, and the
+// scheduler's only result is that error.
 func newDAG(s *scheduler, runID string, after map[string][]string) *dag {
 	blocked := slices.Clone(s.tasks)
 	s.tasks = nil
+	if err := checkNames(blocked, after); err != nil {
+		s.record(&job.Done{Name: "the DAG", Err: err})
+		blocked = nil
+	}
 	return &dag{scheduler: s, runID: runID, after: after, blocked: blocked, succeeded: map[string]bool{}}
+}
+
+func checkNames(tasks []job.Task, after map[string][]string) error {
+	known := map[string]bool{}
+	for _, task := range tasks {
+		if known[task.Name] {
+			return fmt.Errorf("two tasks are named %q; give each its own name", task.Name)
+		}
+		known[task.Name] = true
+	}
+	for dependent, dependencies := range after {
+		for _, name := range append([]string{dependent}, dependencies...) {
+			if !known[name] {
+				return fmt.Errorf("the dependencies mention %q, but no task has that name", name)
+			}
+		}
+	}
+	return nil
 }
 
 func (d *dag) Receive(ctx actor.Context) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -181,6 +182,37 @@ func TestDrainedDAGReportsEveryTask(t *testing.T) {
 		<-s.stopped
 		wantTally(t, s.results, tally{finished: 1, neverRan: 2})
 	})
+}
+
+func TestInvalidDAGRunsNoTask(t *testing.T) {
+	for name, test := range map[string]struct {
+		tasks []string
+		after map[string][]string
+		want  string
+	}{
+		"unknown key":        {[]string{"load", "publish"}, map[string][]string{"upload": {"load"}}, `"upload"`},
+		"unknown dependency": {[]string{"load", "publish"}, map[string][]string{"publish": {"read"}}, `"read"`},
+		"no tasks":           {nil, map[string][]string{"publish": nil}, `"publish"`},
+		"repeated name":      {[]string{"load", "part", "part", "part"}, nil, `"part"`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			locktest.Run(t, func(t *testing.T, env *locktest.Env) {
+				var tasks []job.Task
+				for _, name := range test.tasks {
+					tasks = append(tasks, job.Task{Name: name, Func: sleep(0)})
+				}
+				s := newScheduler(t.Context(), env.Client, tasks)
+				spawn(env.System, newDAG(s, "monday", test.after))
+				<-s.stopped
+				wantTally(t, s.results, tally{neverRan: 1})
+				for _, done := range s.results {
+					if done.Err == nil || !strings.Contains(done.Err.Error(), test.want) {
+						t.Errorf("%s: got error %v, want one that names %s", done.Name, done.Err, test.want)
+					}
+				}
+			})
+		})
+	}
 }
 
 // runDiamond starts an engine on dir, and runs a DAG in which the named task fails. It returns the
