@@ -13,6 +13,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -92,10 +93,14 @@ func run(ctx context.Context, system *actor.ActorSystem, dir string) (err error)
 	select {
 	case <-ctx.Done():
 	case <-engine.Done():
+	case <-s.stopped:
 	}
 	system.Root.Stop(pid)
 	// There is no timeout, because the directory must stay locked while a job runs.
 	<-s.stopped
+	if s.crashed.Load() {
+		return errors.New("the scheduler panicked; see the log for the reason")
+	}
 	return nil
 }
 
@@ -105,6 +110,7 @@ type scheduler struct {
 	labels  map[string]string
 	waitCtx context.Context
 	drain   context.CancelFunc
+	crashed atomic.Bool
 	stopped chan struct{}
 }
 
@@ -131,6 +137,10 @@ func (s *scheduler) Receive(ctx actor.Context) {
 		} else {
 			fmt.Println(msg.Name, "finished")
 		}
+	case *actor.Restarting: // it has panicked, and may have lost a task or a result
+		s.crashed.Store(true)
+		s.drain()
+		ctx.Stop(ctx.Self())
 	case *actor.Stopping:
 		s.drain() // otherwise report could start with the lock of load
 	case *actor.Stopped:

@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/asynkron/protoactor-go/actor"
+
 	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/testutil/envtest"
@@ -100,4 +102,30 @@ func TestSecondProcessLeavesARunningOneAlone(t *testing.T) {
 		t.Errorf("got error %v and output %q, want the directory to be in use", err, out)
 	}
 	wantSessions(t, first.client, "load", "report")
+}
+
+func TestRunFailsAfterAPanicInTheScheduler(t *testing.T) {
+	*listen = "127.0.0.1:0"
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	withBug := actor.WithReceiverMiddleware(func(next actor.ReceiverFunc) actor.ReceiverFunc {
+		return func(ctx actor.ReceiverContext, envelope *actor.MessageEnvelope) {
+			if _, ok := envelope.Message.(loading); ok {
+				panic("a bug")
+			}
+			next(ctx, envelope)
+		}
+	})
+	system := actor.NewActorSystem()
+	system.Root.WithSpawnMiddleware(func(next actor.SpawnFunc) actor.SpawnFunc {
+		return func(system *actor.ActorSystem, id string, props *actor.Props, parent actor.SpawnerContext) (*actor.PID, error) {
+			return next(system, id, props.Configure(withBug), parent)
+		}
+	})
+	if err := run(ctx, system, t.TempDir()); err == nil || !strings.Contains(err.Error(), "scheduler panicked") {
+		t.Errorf("got error %v, want the scheduler's panic", err)
+	}
+	if ctx.Err() != nil {
+		t.Error("the daemon ran until it was told to stop")
+	}
 }

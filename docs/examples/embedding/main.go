@@ -55,6 +55,7 @@ type scheduler struct {
 	drain   context.CancelFunc      // cancels waitCtx
 	jobs    map[*actor.PID]job.Task // the jobs that have not ended
 	results []*job.Done
+	crashed bool // it has panicked, and may have lost a task or a result
 	stopped chan struct{}
 }
 
@@ -71,10 +72,13 @@ func newScheduler(ctx context.Context, c *client.Client, tasks []job.Task) *sche
 func (s *scheduler) Receive(ctx actor.Context) {
 	switch msg := ctx.Message().(type) {
 	case *actor.Started:
+		if s.crashed {
+			ctx.Poison(ctx.Self()) // the restart has stopped the jobs, so stop after their results
+			return
+		}
 		for _, task := range s.tasks {
 			s.spawn(ctx, task)
 		}
-		s.tasks = nil // a restart must not spawn them again
 	case *job.Done:
 		delete(s.jobs, msg.PID)
 		s.record(msg)
@@ -82,9 +86,16 @@ func (s *scheduler) Receive(ctx actor.Context) {
 		for pid := range s.jobs {
 			ctx.Stop(pid)
 		}
-	case *actor.Stopping, *actor.Restarting:
+	case *actor.Restarting:
+		s.crashed = true
+		s.drain()
+		return
+	case *actor.Stopping:
 		s.drain() // otherwise a waiting job could start with a stopped job's locks
 	case *actor.Stopped:
+		if s.crashed {
+			s.results = append(s.results, &job.Done{Name: "scheduler", Err: errors.New("it panicked")})
+		}
 		close(s.stopped)
 		return
 	}
@@ -151,7 +162,7 @@ func run(tasks []job.Task) error {
 	}
 	for _, done := range runAll(ctx, system, engine.Client(), tasks) {
 		if done.Err != nil {
-			err = errors.New("some jobs did not succeed")
+			err = fmt.Errorf("not all jobs succeeded: %s: %w", done.Name, done.Err)
 		}
 	}
 	return errors.Join(err, engine.Stop(context.Background()))

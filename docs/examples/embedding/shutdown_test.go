@@ -191,3 +191,40 @@ func TestSchedulerWithoutTasksStops(t *testing.T) {
 		wantTally(t, runAll(t.Context(), env.System, env.Client, nil), tally{})
 	})
 }
+
+func TestSchedulerFailsAfterAPanic(t *testing.T) {
+	for name, test := range map[string]struct {
+		message string // the type of the messages on which it panics
+		panics  int
+		want    tally
+	}{
+		"at the first start": {"*actor.Started", 1, tally{}},
+		"at every start":     {"*actor.Started", 100, tally{}},
+		"at one result":      {"*job.Done", 1, tally{interrupted: 1}},
+		"at every result":    {"*job.Done", 100, tally{}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			locktest.Run(t, func(t *testing.T, env *locktest.Env) {
+				tasks := []job.Task{poolTask("pool", sleep(time.Second)), poolTask("pool", sleep(time.Hour))}
+				s := newScheduler(t.Context(), env.Client, tasks)
+				spawn(env.System, actor.ReceiveFunc(func(ctx actor.Context) {
+					if fmt.Sprintf("%T", ctx.Message()) == test.message && test.panics > 0 {
+						test.panics--
+						panic("a bug")
+					}
+					s.Receive(ctx)
+				}))
+				select {
+				case <-s.stopped:
+				case <-time.After(time.Minute):
+					t.Fatal("the scheduler did not stop")
+				}
+				last := len(s.results) - 1
+				if last < 0 || s.results[last].Name != "scheduler" || s.results[last].Err == nil {
+					t.Fatalf("the %d results do not end with the scheduler's failure", len(s.results))
+				}
+				wantTally(t, s.results[:last], test.want)
+			})
+		})
+	}
+}
