@@ -10,26 +10,30 @@ import (
 )
 
 // Migrate applies the steps that a PostgreSQL database has not applied yet, each in its own
-// transaction. Steps are identified by position, so later releases may only append to the list.
+// transaction. Steps are identified by lock and position, so later releases must keep the lock's
+// name, and may only append to the list.
 func Migrate(ctx context.Context, c *client.Client, lock string, db *sql.DB, steps []string) error {
 	return c.WithLock(ctx, lock, func(ctx context.Context, lease *client.Lease) error {
 		fence := sqlfence.New(db, sqlfence.PostgreSQL)
 		if err := fence.CreateSchema(ctx); err != nil {
 			return err
 		}
-		if _, err := db.ExecContext(ctx, `CREATE TABLE IF NOT EXISTS migrations (step int PRIMARY KEY)`); err != nil {
+		const create = `CREATE TABLE IF NOT EXISTS migrations (lock text, step int, PRIMARY KEY (lock, step))`
+		if _, err := db.ExecContext(ctx, create); err != nil {
 			return err
 		}
 		for i, step := range steps {
 			err := fence.Guard(ctx, lease.Scope(), lease.Token(), func(tx *sql.Tx) error {
-				result, err := tx.ExecContext(ctx, `INSERT INTO migrations VALUES ($1) ON CONFLICT DO NOTHING`, i+1)
-				if err != nil {
+				const find = `SELECT EXISTS (SELECT FROM migrations WHERE lock = $1 AND step = $2)`
+				var applied bool
+				if err := tx.QueryRowContext(ctx, find, lock, i+1).Scan(&applied); err != nil || applied {
 					return err
 				}
-				if n, err := result.RowsAffected(); err != nil || n == 0 {
-					return err // nil if the step has already been applied
+				if _, err := tx.ExecContext(ctx, step); err != nil {
+					return err
 				}
-				_, err = tx.ExecContext(ctx, step)
+				// The record comes last, because a step could COMMIT it and then fail.
+				_, err := tx.ExecContext(ctx, `INSERT INTO migrations VALUES ($1, $2)`, lock, i+1)
 				return err
 			})
 			if err != nil {

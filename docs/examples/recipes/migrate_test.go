@@ -64,4 +64,17 @@ func TestMigrateAppliesEachStepOnce(t *testing.T) {
 	moreSteps := append(steps, insert)
 	check(t, Migrate(t.Context(), c, lock, db, moreSteps))
 	wantRows(2)
+
+	for attempt := range 2 {
+		err = Migrate(t.Context(), c, lock, db, append(moreSteps, `COMMIT; SELECT 1/0`))
+		if err == nil || !strings.Contains(err.Error(), "step 4") {
+			t.Errorf("attempt %d at a step that fails after its own COMMIT returned %v", attempt+1, err)
+		}
+	}
+
+	// Another component has its own step 1, which is applied once although it commits by itself.
+	for range 2 {
+		check(t, Migrate(t.Context(), c, "migrations/billing", db, []string{insert + `; COMMIT`}))
+		wantRows(3)
+	}
 }
