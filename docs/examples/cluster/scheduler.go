@@ -22,10 +22,13 @@ import (
 
 // newJobs maps job names to lists of tables. The lists are in random order, so the jobs deadlock.
 func newJobs(count int) map[string]string {
+	// A grain that has finished would skip a new job with its name, even after this node restarts.
+	batch := rand.Uint32()
 	jobs := map[string]string{}
 	for i := range count {
+		name := fmt.Sprintf("%s-%08x-%d", *self, batch, i)
 		for _, table := range rand.Perm(6)[:1+rand.N(3)] {
-			jobs[fmt.Sprint(*self, "-", i)] += fmt.Sprint(" tables/", table)
+			jobs[name] += fmt.Sprint(" tables/", table)
 		}
 	}
 	return jobs

@@ -47,3 +47,13 @@ func TestBurstRunsFewJobsAtOnce(t *testing.T) {
 		}
 	})
 }
+
+// The grains on the other nodes outlive a node that restarts, and remember that they have finished.
+func TestNewJobsNeverReuseAName(t *testing.T) {
+	earlier := newJobs(3)
+	for name := range newJobs(3) {
+		if _, ok := earlier[name]; ok {
+			t.Errorf("two batches have a job named %s", name)
+		}
+	}
+}
