@@ -2,6 +2,7 @@ package bench_test
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -101,5 +102,25 @@ func TestBurstsFinish(t *testing.T) {
 	s.runBurst(t, burst{jobs: jobs, inNameOrder: true}, 0, &ordered)
 	if ordered.aborts != 0 {
 		t.Errorf("%d jobs in name order were aborted %d times, want never", jobs, ordered.aborts)
+	}
+}
+
+func TestMemoryIsReportedPerJobWithoutTheReference(t *testing.T) {
+	benchtime := flag.Lookup("test.benchtime").Value
+	defer benchtime.Set(benchtime.String())
+	if err := benchtime.Set("5x"); err != nil {
+		t.Fatal(err)
+	}
+	s := startInMemory(t)
+	compare := func(jobs, referenceJobs int) testing.BenchmarkResult {
+		load := burst{jobs: jobs, limit: countLimit, inNameOrder: true}
+		reference := burst{jobs: referenceJobs, limit: countLimit, inNameOrder: true}
+		return testing.Benchmark(func(b *testing.B) { s.compareBursts(b, load, reference, "x") })
+	}
+	small := compare(10, 1)
+	for name, got := range map[string]testing.BenchmarkResult{"load": compare(100, 1), "reference": compare(10, 100)} {
+		if got.AllocsPerOp() >= 4*small.AllocsPerOp() || got.AllocedBytesPerOp() >= 4*small.AllocedBytesPerOp() {
+			t.Errorf("a larger %s gave %s, want about %s", name, got.MemString(), small.MemString())
+		}
 	}
 }

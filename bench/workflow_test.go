@@ -3,6 +3,7 @@ package bench_test
 import (
 	"errors"
 	"fmt"
+	"runtime"
 	"testing"
 	"time"
 
@@ -23,6 +24,8 @@ type totals struct {
 	jobs    int
 	aborts  int
 	elapsed time.Duration
+
+	bytes, allocs uint64 // allocated by the whole process during elapsed
 }
 
 func (t *totals) nsPerJob() float64 { return float64(t.elapsed) / float64(t.jobs) }
@@ -30,6 +33,8 @@ func (t *totals) nsPerJob() float64 { return float64(t.elapsed) / float64(t.jobs
 // report replaces the figures of package testing, which are per workflow, with figures per job.
 func (t *totals) report(b *testing.B) {
 	b.ReportMetric(t.nsPerJob(), "ns/op")
+	b.ReportMetric(float64(t.bytes)/float64(t.jobs), "B/op")
+	b.ReportMetric(float64(t.allocs)/float64(t.jobs), "allocs/op")
 	b.ReportMetric(float64(t.jobs)/t.elapsed.Seconds(), "jobs/s")
 	b.ReportMetric(float64(t.aborts)/float64(t.jobs), "aborts/job")
 }
@@ -70,10 +75,15 @@ func (s *service) run(steps []*step, maxRunning int, sum *totals) error {
 		}
 	}
 
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
 	start := time.Now()
 	pid := s.system.Root.Spawn(actor.PropsFromFunc(w.Receive))
 	err := <-w.result
 	sum.elapsed += time.Since(start)
+	runtime.ReadMemStats(&after)
+	sum.bytes += after.TotalAlloc - before.TotalAlloc
+	sum.allocs += after.Mallocs - before.Mallocs
 	if err == nil && w.started != len(steps) {
 		err = fmt.Errorf("only %d of %d jobs ran", w.started, len(steps))
 	}
