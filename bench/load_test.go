@@ -127,6 +127,23 @@ type figures struct {
 	Late    int
 }
 
+// maxMeanWork limits the mean duration of the work on the fake clock. Jobs poll and send keepalives
+// every few seconds of that clock, which takes real time, so longer work is shortened and the
+// figures are stretched back. A lower limit would exaggerate the client's own fixed delays.
+const maxMeanWork = 10 * time.Second
+
+// shortening returns the factor by which to divide all work of the given mean duration.
+func shortening(mean time.Duration) float64 { return max(1, float64(mean)/float64(maxMeanWork)) }
+
+func scale(d time.Duration, factor float64) time.Duration { return time.Duration(float64(d) * factor) }
+
+// stretched returns f with its times multiplied by factor.
+func (f figures) stretched(factor float64) figures {
+	f.Total = scale(f.Total, factor)
+	f.P99 = scale(f.P99, factor)
+	return f
+}
+
 // report reports f beside the figures of an ideal scheduler.
 func (f figures) report(b *testing.B, ideal figures) {
 	b.ReportMetric(0, "ns/op") // real time means nothing here
@@ -204,6 +221,8 @@ func (j *plannedJob) conflictsWith(other *plannedJob) bool {
 
 // run runs the jobs as actors, on a real engine and a fake clock. It fails if two jobs overlap.
 func (w workload) run(t *testing.T) figures {
+	factor := shortening(w.Work)
+	w.Work = scale(w.Work, 1/factor)
 	jobs := w.plan()
 	synctest.Test(t, func(t *testing.T) {
 		// The bubble must outlast the goroutine that throttles Proto.Actor's log of dead letters.
@@ -226,7 +245,7 @@ func (w workload) run(t *testing.T) figures {
 			}
 		}
 	})
-	return w.figuresOf(jobs)
+	return w.figuresOf(jobs).stretched(factor)
 }
 
 func (w workload) task(j *plannedJob, tables *warehouse, began time.Time) job.Task {

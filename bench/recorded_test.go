@@ -212,6 +212,7 @@ func (s *idealScheduler) use(task *plannedTask, sign int) {
 // run runs the tasks as actors, on a real engine and a fake clock. It returns an error if one fails,
 // or overlaps with another user of a file in w.
 func (l recordedLoad) run(t *testing.T, w *warehouse) (_ figures, err error) {
+	l, factor := l.shortened()
 	tasks := l.plan()
 	synctest.Test(t, func(t *testing.T) {
 		// The bubble must outlast the goroutine that throttles Proto.Actor's log of dead letters.
@@ -230,7 +231,21 @@ func (l recordedLoad) run(t *testing.T, w *warehouse) (_ figures, err error) {
 		}
 		err = s.run(steps, math.MaxInt, new(totals))
 	})
-	return l.figuresOf(tasks), err
+	return l.figuresOf(tasks).stretched(factor), err
+}
+
+// shortened returns a copy of l whose work is divided by factor, to stay within maxMeanWork.
+func (l recordedLoad) shortened() (_ recordedLoad, factor float64) {
+	var mean time.Duration
+	for _, task := range l.Tasks {
+		mean += task.Work / time.Duration(len(l.Tasks))
+	}
+	factor = shortening(mean)
+	l.Tasks = slices.Clone(l.Tasks)
+	for i, task := range l.Tasks {
+		l.Tasks[i].Work = scale(task.Work, 1/factor)
+	}
+	return l, factor
 }
 
 func delayStep(name string, d time.Duration) *step {

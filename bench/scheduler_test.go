@@ -99,3 +99,37 @@ func TestReportHasTheRatioToTheIdeal(t *testing.T) {
 		t.Errorf("x-ideal = %v, want 1.5", got)
 	}
 }
+
+// Every poll of a waiting job allocates, so allocations stand for the real time of a run.
+func TestLongJobsCostNoMoreToSimulate(t *testing.T) {
+	for name, simulate := range map[string]func(*testing.T, time.Duration) (got, ideal figures){
+		"Scheduler": func(t *testing.T, work time.Duration) (got, ideal figures) {
+			w := workload{Jobs: 10, Tables: 1, Pool: 2, Work: work}
+			return w.run(t), w.ideal()
+		},
+		"Workflow": func(t *testing.T, work time.Duration) (got, ideal figures) {
+			load := recordedLoad{Runs: 1, Pool: 1}
+			for i := range 10 {
+				load.Tasks = append(load.Tasks, recordedTask{ID: fmt.Sprint(i), Work: work})
+			}
+			got, err := load.run(t, new(warehouse))
+			if err != nil {
+				t.Fatal(err)
+			}
+			return got, load.ideal()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var got, ideal figures
+			short := testing.AllocsPerRun(1, func() { simulate(t, time.Minute) })
+			long := testing.AllocsPerRun(1, func() { got, ideal = simulate(t, time.Hour) })
+			if long > 2*short {
+				t.Errorf("jobs of an hour took %.0f allocations, want about the %.0f for jobs of a minute", long, short)
+			}
+			// The jobs run one after another, which leaves a scheduler no choice.
+			if (got.Total-ideal.Total).Abs() > ideal.Total/100 || (got.P99-ideal.P99).Abs() > ideal.P99/100 {
+				t.Errorf("got %+v, want %+v within 1%%", got, ideal)
+			}
+		})
+	}
+}
