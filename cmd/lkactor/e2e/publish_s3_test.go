@@ -156,7 +156,7 @@ func testBoundedMemory(t *testing.T, sh *shell, store *miniotest.Server) {
 // a successor overtake it.
 func testSignalDuringUpload(t *testing.T, sh *shell, store *miniotest.Server, signal syscall.Signal) {
 	prefix := fmt.Sprintf("signal-%d/", signal)
-	sh.env = append(sh.env, "LKACTOR_SCOPE=daily", "DEST=s3://exports/"+prefix)
+	sh.env = append(sh.env, "LKACTOR_SCOPE=daily", "DEST=s3://exports/"+strings.TrimSuffix(prefix, "/"))
 	wantCurrent := func(content string, uploads int) {
 		t.Helper()
 		location := sh.run("lkactor resolve $DEST", 0, ".+")

@@ -34,6 +34,7 @@ func testPublishing(sh *shell, base string, read func(location string) string) {
 	want(current+"/sub/b.csv", "two")
 	want(first, "one")
 
+	sh.run("rm -f $DEST", 0, "") // a file does not replace a local directory
 	second := sh.run(job+"lkactor publish --keep 1 a.csv $DEST", 0, line)
 	want(first, "one") // within the default grace period
 	sh.run(". ./old.env; lkactor publish --keep 1 --grace 0s dir $DEST", 79,

@@ -81,9 +81,8 @@ func (p *publishFlags) run(cmd *cobra.Command, source, target string) error {
 	}
 	// Here cp would add the file to the directory, but a publication replaces all of DEST.
 	if src.Files().FileName() != "" && namesDirectory(target) {
-		return cli.Exitf(cli.ExitUsage, "the file %s would replace everything in %s\nPublish a directory with all "+
-			"the files. To replace them with this file, remove a local DEST first, and omit any final slash.",
-			source, target)
+		return cli.Exitf(cli.ExitUsage, "%s is a file, but %s names a directory\nDEST is the file's own new path. "+
+			"To add a file to a published directory, publish a directory with all the files.", source, target)
 	}
 	dest, err := openDestination(ctx, target, p.encryption.sse)
 	if err != nil {
