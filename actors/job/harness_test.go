@@ -17,8 +17,6 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-const defaultTTL = 15 * time.Second
-
 var minHold = []client.Option{client.MinHold(time.Hour)}
 
 // claims returns an exclusive claim on each lock.

@@ -26,7 +26,7 @@ var (
 	ErrOutcomeUnknown   = lease.ErrOutcomeUnknown
 )
 
-// ErrDeadline, as the cause of a cancellation, makes a job treat it like a deadline. It is for
+// ErrDeadline is a cause that makes a job treat a cancellation like a deadline. It is for
 // "lkactor run", whose deadline moves and so cannot be that of a context.
 var ErrDeadline = fmt.Errorf("%w", context.DeadlineExceeded)
 

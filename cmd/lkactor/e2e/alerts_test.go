@@ -192,7 +192,7 @@ func TestAlertsForWipedMember(t *testing.T) {
 	c.run("rm -r c", 0, "")
 	c.startMembers("lkactor", "c")
 	p.awaitLostRedundancy(c.endpoints[2])
-	advice := c.awaitDegraded(`has lost its disk.*'(lkactor cluster replace c \S+)'`)
+	advice := c.awaitDegraded(`has lost its disk.*run: (lkactor cluster replace c \S+)`)
 
 	c.await(advice, `\nc +\S+ +follower`)
 	p.awaitHealthy()
@@ -210,7 +210,7 @@ func TestAlertsForMembersNeverAddedAfterRestore(t *testing.T) {
 
 	for i, name := range []string{"b", "c"} {
 		p.awaitLostRedundancy(c.endpoints[i+1:]...)
-		advice := c.awaitDegraded(`\n` + name + ` +\S+ +not-added.*'(lkactor cluster add ` + name + ` \S+)'`)
+		advice := c.awaitDegraded(`\n` + name + ` +\S+ +not-added.*run: (lkactor cluster add ` + name + ` \S+)`)
 		c.await(advice, `\n`+name+` +\S+ +follower`)
 	}
 	p.awaitHealthy()
