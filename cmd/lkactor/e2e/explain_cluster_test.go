@@ -45,6 +45,8 @@ func TestExplainThroughAnyOneMember(t *testing.T) {
 	c.run("lkactor explain c --lock db --at "+busy, 1, "is before the history")
 
 	const upgrade = `held by "upgrade" on \S+ \(user "ops", .*reason "schema"\) with token 1`
+	// Only the service knows the user's roles, and the time of a last command without events.
+	const diff = "diff -I '^Problems found from' -I 'searched up to:' - remote"
 	for _, endpoint := range c.endpoints {
 		explain := "lkactor explain --api-key-file eve --server " + endpoint
 		for flags, want := range map[string]string{
@@ -54,7 +56,7 @@ func TestExplainThroughAnyOneMember(t *testing.T) {
 			"--session export":       `cause: +the service was unavailable(?s:.*)leader change: .* a new leader`,
 		} {
 			c.run(explain+" "+flags, 0, want)
-			c.run(explain+" "+flags+" >remote; lkactor explain a "+flags+" | diff - remote", 0, "")
+			c.run(explain+" "+flags+" >remote; lkactor explain a "+flags+" | "+diff, 0, "")
 		}
 	}
 }

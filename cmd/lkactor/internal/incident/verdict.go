@@ -14,6 +14,7 @@ import (
 type verdict struct {
 	finding  finding
 	from, to trace.Time // the part of the requested period that the log covers
+	byRole   bool       // the service has left out any locks on which the user has no role
 	limits   []string   // what could not be judged
 }
 
@@ -43,6 +44,9 @@ func (v verdict) String() string {
 
 func (v verdict) headline() string {
 	period := fmt.Sprintf("from %s to %s", v.from, v.to)
+	if v.byRole {
+		period += " on the locks that you may see"
+	}
 	switch {
 	case v.finding == noFinding:
 		return ""
@@ -67,9 +71,10 @@ type examination struct {
 	flags *explainFlags
 	log   *trace.Log
 
-	matched  int // the selected events, without gaps, outages and hidden moves
-	moves    int // the hidden moves
-	problems int
+	matched    int // the selected events, apart from hidden moves and those that are limits
+	moves      int // the hidden moves
+	problems   int
+	sawSubject bool // the selected lock or session appears in the log, in this period or another
 
 	gaps, outages, unknownWriters tally
 	sessionLocks                  map[string]bool // the locks that --session has used so far
@@ -103,6 +108,9 @@ func newExamination(f *explainFlags, log *trace.Log) *examination {
 func (x *examination) add(e *trace.Event) {
 	f := x.flags
 	involved := e.Involves(f.lock, f.client)
+	if involved && e.Kind != trace.Gap {
+		x.sawSubject = true
+	}
 	if involved && f.client != "" {
 		x.sessionLocks[e.Lock] = true
 	}
@@ -119,7 +127,7 @@ func (x *examination) add(e *trace.Event) {
 	switch {
 	case e.Kind == trace.Gap:
 		x.gaps.add("from %s, %s", e.At, e.Text)
-	case e.IsOutage() && f.problems:
+	case e.IsOutage() && (f.problems || !involved):
 		x.outages.add("the service may have been down from %s to %s", e.Start(), e.At)
 	case involved && f.hidesMove(e):
 		x.moves++
@@ -135,7 +143,7 @@ func (x *examination) add(e *trace.Event) {
 // holders or waits that began before the period.
 func (x *examination) verdict(hasState bool) verdict {
 	f := x.flags
-	v := verdict{limits: slices.Clone(x.log.Warnings)}
+	v := verdict{byRole: f.remote && f.lock == "", limits: slices.Clone(x.log.Warnings)}
 	v.from, v.to = f.covered(x.log)
 	for _, t := range []tally{x.gaps, x.outages, x.unknownWriters} {
 		if t.count > 0 {
@@ -144,7 +152,7 @@ func (x *examination) verdict(hasState bool) verdict {
 	}
 
 	// A name that matches nothing may be misspelled, so it must not get an all-clear.
-	hasSubject := f.lock == "" && f.client == "" || x.matched+x.moves > 0 || hasState
+	hasSubject := f.lock == "" && f.client == "" || x.sawSubject
 	switch {
 	case f.problems && x.problems > 0:
 		v.finding = someProblems

@@ -40,4 +40,10 @@ func TestRevokeRefusesANameThatUnlistedHoldersMayShare(t *testing.T) {
 	}
 	err := revokeLock(t.Context(), c, cli.NewReporter(new(cobra.Command)), "pool", revokeFlags{session: "job"})
 	clitest.WantTexts(t, fmt.Sprint(err), `may also be named "job"`, "lkactor revoke --token 1 pool")
+
+	out := cli.NewReporter(new(cobra.Command))
+	out.Cmd.SetOut(new(strings.Builder))
+	if err := revokeLock(t.Context(), c, out, "pool", revokeFlags{session: "first"}); err != nil {
+		t.Errorf("revoking by ID: %v", err)
+	}
 }

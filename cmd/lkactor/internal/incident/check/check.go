@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/replay"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
@@ -242,20 +243,23 @@ const (
 	victimsForm = `(,\[` + stringForm + `(,` + stringForm + `)*\])?`
 )
 
-// resultForms match the results that say what the service did, as compact JSON with sorted keys.
-var resultForms = map[plain.Kind]*regexp.Regexp{
-	plain.Acquire: regexp.MustCompile(`^\[("granted",` + leaseForm + `|"queued",\d+|"deadlock")` + victimsForm + `\]$`),
-	plain.Renew:   regexp.MustCompile(`^(\["renewed",` + leaseForm + `\]|"error: not holder")$`),
-	plain.Release: regexp.MustCompile(`^"(released|withdrawn|error: not holder)"$`),
-	plain.Write:   regexp.MustCompile(`^"(ok|error: stale token)"$`),
-	plain.Read:    regexp.MustCompile(`^(null|` + stringForm + `)$`),
-	plain.Inspect: regexp.MustCompile(`^\{"holders":\[\[` + stringForm + `,"\w+",` + leaseForm + `\]`),
-}
+// resultForms returns patterns for the results that say what the service did, as compact JSON with
+// sorted keys.
+var resultForms = sync.OnceValue(func() map[plain.Kind]*regexp.Regexp {
+	return map[plain.Kind]*regexp.Regexp{
+		plain.Acquire: regexp.MustCompile(`^\[("granted",` + leaseForm + `|"queued",\d+|"deadlock")` + victimsForm + `\]$`),
+		plain.Renew:   regexp.MustCompile(`^(\["renewed",` + leaseForm + `\]|"error: not holder")$`),
+		plain.Release: regexp.MustCompile(`^"(released|withdrawn|error: not holder)"$`),
+		plain.Write:   regexp.MustCompile(`^"(ok|error: stale token)"$`),
+		plain.Read:    regexp.MustCompile(`^(null|` + stringForm + `)$`),
+		plain.Inspect: regexp.MustCompile(`^\{"holders":\[\[` + stringForm + `,"\w+",` + leaseForm + `\]`),
+	}
+})
 
 // isDiagnosable reports whether a recorded result can show which rule the service broke. A timeout
 // cannot, nor can a result with a missing or mistyped part.
 func isDiagnosable(kind plain.Kind, recorded string) bool {
-	form := resultForms[kind]
+	form := resultForms()[kind]
 	compact, err := json.Marshal(decode(recorded))
 	return form != nil && err == nil && form.Match(compact)
 }
