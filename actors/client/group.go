@@ -41,7 +41,8 @@ func (s *Session) newGroup(parent context.Context) *Group {
 // err returns why the group has been canceled, or nil. If the job's context is done, the result
 // matches both its error and its cause.
 func (g *Group) err() error {
-	return cmp.Or(timing.ContextError(g.parent), context.Cause(g.ctx))
+	cause := context.Cause(g.ctx) // first, because the parent may be canceled in between
+	return cmp.Or(timing.ContextError(g.parent), cause)
 }
 
 // Session returns the job's session, for its ID and for [Session.Detach]. The work must not close
