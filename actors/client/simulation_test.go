@@ -233,7 +233,7 @@ func (w *worker) runWithGroup(c *client.Client) {
 		}
 		return nil
 	})
-	w.allow(err, client.ErrLeaseLost)
+	w.allow(err, client.ErrLeaseLost, client.ErrRevoked) // a job may be revoked while it has no lease
 	if result.Started {
 		w.closed(s.ID(), result.CloseErr)
 	}
