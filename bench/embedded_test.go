@@ -3,6 +3,7 @@ package bench_test
 import (
 	"errors"
 	"fmt"
+	"runtime"
 	"sync/atomic"
 	"testing"
 
@@ -109,10 +110,16 @@ func embeddedLoad(tb testing.TB, s setup) load {
 // share calls op n times in total, from the given number of goroutines. It passes the index of the
 // goroutine, and returns the first error.
 func share(n, goroutines int, op func(i int) error) error {
-	var started atomic.Int64
+	var ready, started atomic.Int64
 	var group errgroup.Group
 	for i := range goroutines {
 		group.Go(func() error {
+			// If the thread that starts or wakes the goroutines is preempted, the first few would do
+			// all the ops without contention. So wait for the others, and stay runnable meanwhile.
+			ready.Add(1)
+			for ready.Load() < int64(goroutines) {
+				runtime.Gosched()
+			}
 			for {
 				if started.Add(1) > int64(n) {
 					return nil
