@@ -24,7 +24,7 @@ func TestExplainPage(t *testing.T) {
 
 func testExplainPointer(t *testing.T, browser explainBrowser) {
 	p := openExplainPage(t, browser, readExplainExample(t, "docs/examples/inc-5127.json"))
-	p.wantText("#problems", "Problems (1)")
+	p.wantText("#problems", "Problems (2)") // the late renewal and the stale write
 	p.wantText("#problems li strong", "exports/daily")
 	p.click("#chart .bar")
 	p.wantText("#details", `token 1 of "etl-a" expired`)
