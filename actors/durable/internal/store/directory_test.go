@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
 )
 
@@ -68,6 +70,7 @@ func TestReplacedDirectoryIsNotWritten(t *testing.T) {
 	for method, err := range map[string]error{
 		"SetIdentity":    s.SetIdentity(member.NewIdentity("b")),
 		"RecordRollback": s.RecordRollback(errors.New("an old copy")),
+		"Save":           s.Save(nil, []*raftpb.Entry{entry(firstTerm, 2, 1)}),
 	} {
 		if err == nil || !strings.Contains(err.Error(), "was moved") {
 			t.Errorf("%s returned %v, want an error about the move", method, err)

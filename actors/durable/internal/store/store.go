@@ -262,6 +262,14 @@ func (s *Store) Newest() Snapshot { return s.snapshot }
 // Save stores Raft's state and appends entries, which may overwrite the end of the log. Either may
 // be empty. Everything but the commit index is durable when Save returns.
 func (s *Store) Save(state *raftpb.HardState, entries []*raftpb.Entry) error {
+	if raft.IsEmptyHardState(state) && len(entries) == 0 {
+		return nil
+	}
+	// A write to a deleted file would succeed, but be lost. And any write can fill the log's file,
+	// after which the library creates the next file by its path.
+	if err := s.CheckNotMoved(); err != nil {
+		return err
+	}
 	if len(entries) > 0 {
 		if err := s.prepareOverwrite(entries[0].GetIndex()); err != nil {
 			return s.logError(err)
