@@ -162,14 +162,14 @@ func (f *explainFlags) checkCoverage(log *trace.Log, isEmpty bool) error {
 	}
 
 	// A period with a start but no end lasts until now.
-	isStale := f.from.IsWall() && !f.to.Valid && time.Since(log.Last.Wall) > maxIdleTime
-	// A member without a leader sends a warning. Otherwise a running service has recorded nothing
-	// more because nothing has happened yet.
+	outlastsLog := f.from.IsWall() && !f.to.Valid || f.to.IsWall() && isBefore(log.Last, f.to)
+	// A member without a leader sends a warning. Otherwise a running service has sent all that it
+	// has applied. Files cannot show whether their server is still running.
 	isCurrent := f.remote && len(log.Warnings) == 0 && time.Since(log.Last.Wall) <= maxIdleTime
 	switch {
 	case log.EndIsLost && !isAfter(log.Last, f.to):
 		log.Warnings = append(log.Warnings, "the history cannot be read after "+log.Last.String())
-	case endsEarlier, isStale, f.to.IsWall() && isBefore(log.Last, f.to) && !isCurrent:
+	case endsEarlier, outlastsLog && !isCurrent:
 		log.Warnings = append(log.Warnings,
 			fmt.Sprintf("the history ends at %s; after that, the server was idle, down or not recording here", log.Last))
 	}

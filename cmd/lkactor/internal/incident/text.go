@@ -112,13 +112,13 @@ func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writ
 	summary := trace.Summary{Partial: f.problems && log.IsHistory() && f.lock == "" && f.client == ""}
 	examined := newExamination(f, log)
 	waits := trace.Waits{From: f.from}
-	needsState := f.from.Valid && !f.problems
-	printedState := false
+	needsState := f.from.Valid && !summary.Partial
+	hasState := false
 	printedEvent := false
 	printStart := func() error {
 		needsState = false
-		printedState = len(state.Locks(f.from, f.lock, f.client)) > 0
-		if !printedState {
+		hasState = len(state.Locks(f.from, f.lock, f.client)) > 0
+		if !hasState || f.problems {
 			return nil
 		}
 		if err := f.printState(w, &state); err != nil {
@@ -187,7 +187,7 @@ func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writ
 	_, end := f.covered(log)
 	pauses := f.describePauses(waits.Paused())
 	ranking := waits.Ranking(end)
-	v := examined.verdict(printedState || ranking != "")
+	v := examined.verdict(hasState || ranking != "")
 	if f.json {
 		log.Warnings = v.limits
 		if v.finding == noMatch {

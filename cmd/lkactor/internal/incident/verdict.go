@@ -71,10 +71,9 @@ type examination struct {
 	flags *explainFlags
 	log   *trace.Log
 
-	matched    int // the selected events, apart from hidden moves and those that are limits
-	moves      int // the hidden moves
-	problems   int
-	sawSubject bool // the selected lock or session appears in the log, in this period or another
+	matched  int // the selected events, apart from hidden moves and those that are limits
+	moves    int // the hidden moves
+	problems int
 
 	gaps, outages, unknownWriters tally
 	sessionLocks                  map[string]bool // the locks that --session has used so far
@@ -108,9 +107,6 @@ func newExamination(f *explainFlags, log *trace.Log) *examination {
 func (x *examination) add(e *trace.Event) {
 	f := x.flags
 	involved := e.Involves(f.lock, f.client)
-	if involved && e.Kind != trace.Gap {
-		x.sawSubject = true
-	}
 	if involved && f.client != "" {
 		x.sessionLocks[e.Lock] = true
 	}
@@ -139,8 +135,8 @@ func (x *examination) add(e *trace.Event) {
 	}
 }
 
-// verdict returns the verdict once the log has been read. hasState says whether the output shows
-// holders or waits that began before the period.
+// verdict returns the verdict once the log has been read. hasState says whether the selection has
+// leases or waits that began before the period.
 func (x *examination) verdict(hasState bool) verdict {
 	f := x.flags
 	v := verdict{byRole: f.remote && f.lock == "", limits: slices.Clone(x.log.Warnings)}
@@ -151,8 +147,9 @@ func (x *examination) verdict(hasState bool) verdict {
 		}
 	}
 
-	// A name that matches nothing may be misspelled, so it must not get an all-clear.
-	hasSubject := f.lock == "" && f.client == "" || x.sawSubject
+	// If a name matches nothing in the period, it is misspelled or its job never ran. Neither must
+	// get an all-clear.
+	hasSubject := f.lock == "" && f.client == "" || x.matched > 0 || x.moves > 0 || hasState
 	switch {
 	case f.problems && x.problems > 0:
 		v.finding = someProblems
