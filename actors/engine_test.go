@@ -461,6 +461,7 @@ func collect(t *testing.T, reader metric.Reader) map[string]float64 {
 func TestBlockedLoggerDoesNotBlockTheEngine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()
+		began := time.Now()
 		r, w := io.Pipe()
 		logger := slog.New(slog.NewTextHandler(w, nil))
 		engine, c := start(t, actors.Config{Logger: logger})
@@ -473,6 +474,9 @@ func TestBlockedLoggerDoesNotBlockTheEngine(t *testing.T) {
 			lock := fmt.Sprint(i)
 			must(admin.New(c).Revoke(ctx, lock, 1, false))
 			time.Sleep(time.Second) // stay below the rate limit, so that the queue fills
+		}
+		if waited := time.Since(began) - 1000*time.Second; waited != 0 {
+			t.Errorf("the engine waited %v for its log", waited)
 		}
 
 		go func() {

@@ -19,7 +19,7 @@ import (
 )
 
 // TestEndings in package job stops one kind of job in every way. This file has the cases that need
-// another job, a plain session or a log.
+// another job, a job without Once, a plain session or a log.
 
 func TestPanicInOnWaitLeavesNoLeaseInAPlainSession(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
@@ -42,6 +42,17 @@ func TestStoppedEngineCancelsWorkWithoutLeases(t *testing.T) {
 		check(t, engine.Stop(t.Context()))
 		time.Sleep(defaultTTL)
 		wantError(t, context.Cause(g.Context()), client.ErrStopped)
+	})
+}
+
+func TestStoppedEngineFailsInterruptedWorkThatReturnsNil(t *testing.T) {
+	inBubble(t, func(t *testing.T, engine *actors.Engine, c *client.Client) {
+		err := run(t.Context(), c, claims("L"), func(ctx context.Context, _ *client.Group) error {
+			check(t, engine.Stop(t.Context()))
+			<-ctx.Done()
+			return nil
+		})
+		wantError(t, err, client.ErrLeaseLost, client.ErrStopped)
 	})
 }
 
@@ -144,6 +155,20 @@ func TestStalledLogDelaysNoJobForLong(t *testing.T) {
 		close(log.resume)
 		synctest.Wait()
 		wantMessage(t, errors.New(log.String()), `(?s)a quota is full.*lease lost`)
+	})
+}
+
+// A program may exit as soon as its job has ended, without closing the client.
+func TestSlowLogIsWrittenBeforeTheJobEnds(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
+		log := &stalledLog{resume: make(chan struct{})}
+		time.AfterFunc(10*time.Millisecond, func() { close(log.resume) })
+		spy.on("open_session", func(context.Context, *pb.Request) (*pb.Response, error) {
+			return (&pb.Error{Reason: pb.Reason_REASON_LIMIT_EXCEEDED, QuotaFull: true}).Response(), nil
+		})
+		_, err := spy.client.Run(t.Context(), client.Job{Wait: time.Millisecond, Logger: log.Logger()}, noWork)
+		wantError(t, err, client.ErrLimitExceeded)
+		wantMessage(t, errors.New(log.String()), "a quota is full")
 	})
 }
 

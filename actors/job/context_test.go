@@ -10,6 +10,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/job"
+	"github.com/leasekeeper/lkactor/actors/testutil/contexttest"
 )
 
 // errShutdown wraps context.Canceled, as the cause of a released lease does.
@@ -86,5 +87,21 @@ func TestDrainLetsAJobFinishThatIsRestartedForASibling(t *testing.T) {
 		done := p.done()
 		check(t, done.Err)
 		wantEqual(t, "attempts", done.Attempts, 2)
+	})
+}
+
+// The actor's input may end before the cancellation reaches the actor. TestEndings cannot show a
+// false success here, because its jobs have Once, and fail anyway for lack of a record.
+func TestActorThatStopsItselfAfterACancellationFails(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		ctx, cancel := contexttest.WithSlowCancel(time.Second)
+		task := actorTask(actor.PropsFromFunc(on[*actor.Started](func(ctx actor.Context) {
+			cancel()
+			ctx.Stop(ctx.Self())
+		})))
+		task.Context = ctx
+		p := h.newParent()
+		p.run(task)
+		wantError(t, p.result(), context.Canceled)
 	})
 }

@@ -241,3 +241,16 @@ func TestVictimWarnsOnceAtItsTenthAbort(t *testing.T) {
 		wantEqual(t, "matches in "+log.String(), count(log, `run fewer jobs at once.* session=a aborts=10`), 1)
 	})
 }
+
+func TestStalledLogKeepsNoLockAfterAPanic(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		r, w := io.Pipe()
+		defer r.Close()
+		log := slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: slog.LevelError}))
+		system := actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger { return log }))
+		work := func(context.Context, *client.Group) error { panic("bug") }
+		pid := system.Root.Spawn(job.Props(h.Client, job.Task{Name: "a", Locks: claims("L"), Func: work}))
+		defer system.Root.Stop(pid)
+		h.wantLock("L", "")
+	})
+}

@@ -62,6 +62,16 @@ func TestExplainReadsTheLastDayFromTheService(t *testing.T) {
 	sh.run("lkactor explain lkactor.data --server "+address, 64, "--server: cannot be combined with a LOG")
 }
 
+func TestExplainGivesNoAllClearAfterTheServiceStoppedRecording(t *testing.T) {
+	t.Parallel()
+	sh := newShell(t)
+	sh.serve("--history=false")
+	start := time.Now().Add(-33 * time.Hour).Format(time.RFC3339) // so the history ended 3 hours ago
+	check(t, record(filepath.Join(sh.dir, "recorded"), fmt.Sprintf(yesterday, start)))
+	sh.adoptHistory("recorded", "lkactor.data")
+	sh.run("lkactor explain --problems --from 6h --to now", 0, `(?s)Inconclusive.*the history ends at`)
+}
+
 // forgottenPause has the commands with which a pool was paused 30 hours ago, and "etl" waited for
 // it for 10 seconds 2 hours ago. Its argument is the time at which they begin.
 const forgottenPause = `{"tick":{"wallTime":%q}}
