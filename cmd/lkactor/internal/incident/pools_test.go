@@ -62,6 +62,16 @@ func TestExplainNamesASize(t *testing.T) {
 	}
 }
 
+func TestIdlePoolGetsNoAllClear(t *testing.T) {
+	for size, want := range map[uint32]string{0: "But P is still paused", 2: "No event matches"} {
+		r := newRecorder(t)
+		r.resize("P", &size)
+		r.resize("other", &size)
+		r.resize("other", nil)
+		r.explain("--problems --lock P --from 2026-03-01T03:00:02Z --to 2026-03-01T03:00:03Z", want)
+	}
+}
+
 func TestProblemsNameAPauseInForce(t *testing.T) {
 	for _, endFile := range []bool{false, true} {
 		r := recordPause(t, endFile)

@@ -117,8 +117,13 @@ func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writ
 	printedEvent := false
 	printStart := func() error {
 		needsState = false
-		hasState = len(state.Locks(f.from, f.lock, f.client)) > 0
-		if !hasState || f.problems {
+		locks := state.Locks(f.from, f.lock, f.client)
+		if f.problems {
+			hasState = slices.ContainsFunc(locks, isInUseOrPaused)
+			return nil
+		}
+		hasState = len(locks) > 0
+		if !hasState {
 			return nil
 		}
 		if err := f.printState(w, &state); err != nil {
@@ -210,6 +215,11 @@ func (f *explainFlags) writeEvents(cmd *cobra.Command, log *trace.Log, w io.Writ
 	}
 	_, err = io.WriteString(w, text+ranking)
 	return err
+}
+
+// isInUseOrPaused reports whether l is more than an idle pool with a stored size.
+func isInUseOrPaused(l *trace.LockState) bool {
+	return len(l.Holders) > 0 || len(l.Waiters) > 0 || l.MinHold != nil || l.IsPaused()
 }
 
 func (f *explainFlags) hidesMove(e *trace.Event) bool { return e.IsMove() && !f.moves }

@@ -136,7 +136,7 @@ func (x *examination) add(e *trace.Event) {
 }
 
 // verdict returns the verdict once the log has been read. hasState says whether the selection has
-// leases or waits that began before the period.
+// state from before the period, such as a lease, a wait or a pause.
 func (x *examination) verdict(hasState bool) verdict {
 	f := x.flags
 	v := verdict{byRole: f.remote && f.lock == "", limits: slices.Clone(x.log.Warnings)}
