@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"net"
+	"os"
 	"strconv"
 	"strings"
 	"sync"
@@ -76,7 +77,20 @@ func TestDeadBeforeSuccessor(t *testing.T) {
 		guard   int
 		network *proxy
 	}
+	// pkill is like "pkill -9 -f", but considers only the guard and the wrapper.
+	pkill := func(v victim, pattern string) {
+		for _, s := range []syscall.Signal{syscall.SIGSTOP, syscall.SIGKILL} { // so that neither can react
+			for _, pid := range []int{v.wrapper.cmd.Process.Pid, v.guard} {
+				args, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
+				if strings.Contains(string(args), pattern) {
+					_ = syscall.Kill(pid, s)
+				}
+			}
+		}
+	}
 	faults := map[string]func(victim){
+		"pkill job":       func(v victim) { pkill(v, "job") },
+		"pkill lkactor":   func(v victim) { pkill(v, "lkactor") },
 		"network cut":     func(v victim) { v.network.cut.Store(true) },
 		"wrapper killed":  func(v victim) { v.wrapper.signal(syscall.SIGKILL) },
 		"wrapper stopped": func(v victim) { v.wrapper.signal(syscall.SIGSTOP) },
