@@ -113,6 +113,31 @@ func TestConsoleKeyboardOnly(t *testing.T) {
 	p.wantText("#toast", "The lease was revoked")
 }
 
+func TestConsoleClaimsOnlyWhatARevocationConfirms(t *testing.T) {
+	t.Parallel()
+	history := new(past)
+	history.job(9, "idle", "h")
+	p := openConsole(t, history.serve(t, server.Config{}).url, sessionPage("idle", "h"))
+	p.awaitText("main", "Revoke session")
+	p.eval(`window.realFetch = fetch`)
+	for _, test := range []struct{ response, want string }{
+		{`Promise.reject(new TypeError())`, "was not confirmed: no response"},
+		{`Response.json({code: "unavailable", message: "no leader"}, {status: 503})`, "was not confirmed: no leader"},
+		{`Response.json({code: "permission_denied", message: "no role"}, {status: 403})`, "failed: no role"},
+		{`realFetch(path, options)`, "its job may still start"},
+	} {
+		p.eval(`window.fetch = (path, options) => path.endsWith("RevokeSession") ? %s : realFetch(path, options)`, test.response)
+		p.click("main button", "Revoke session")
+		p.click("#confirm", "Revoke session")
+		p.awaitText("#toast", test.want)
+	}
+
+	p.click("main button", "Revoke session")
+	p.click("dialog label", "Force")
+	p.click("#confirm", "Revoke session")
+	p.awaitText("#toast", "The session was revoked")
+}
+
 func TestConsoleRevoke(t *testing.T) {
 	t.Parallel()
 	history := new(past)
@@ -164,6 +189,7 @@ func TestConsoleRevoke(t *testing.T) {
 	p.click("main button", "Revoke session")
 	p.click("#confirm", "Revoke session")
 	p.awaitText("[data-key=Leases]", "team/L revoked")
+	p.awaitText("#toast", "The session was revoked")
 
 	p.visit("#/lock?name=cron")
 	p.click("main button", "Clear")
