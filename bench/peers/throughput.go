@@ -25,7 +25,7 @@ import (
 //
 // By default the clients share one conn, and each client acquires and releases its own lock. With
 // wholeJobs, each client has its own conn, and a cycle opens a session, acquires a new lock and
-// closes the session. With locks, each client has its own conn, and they compete for that many
+// closes the session. With locks, each client has its own conn, and they are spread over that many
 // locks. With syncDelay, every sync of every server takes that much longer.
 type load struct {
 	name      string
@@ -39,21 +39,24 @@ type load struct {
 // slowSync is typical of a hard disk or a busy network volume.
 const slowSync = 10 * time.Millisecond
 
+// The names use the documents' terms, in which a client is a "job" and a conn is a "client".
 var loads = []load{
-	{name: "1 server, 1 client", servers: 1, clients: 1},
-	{name: "1 server, 64 clients", servers: 1, clients: 64},
-	{name: "1 server, 256 clients", servers: 1, clients: 256},
+	{name: "1 server, 1 job", servers: 1, clients: 1},
+	{name: "1 server, 64 jobs, 1 client", servers: 1, clients: 64},
+	{name: "1 server, 64 jobs, 64 clients", servers: 1, clients: 64, locks: 64},
+	{name: "1 server, 256 jobs, 1 client", servers: 1, clients: 256},
 	{name: "1 server, whole jobs", servers: 1, clients: 64, wholeJobs: true},
 	{name: "1 server, 1 lock", servers: 1, clients: 64, locks: 1},
 	{name: "1 server, 8 locks", servers: 1, clients: 64, locks: 8},
-	{name: "3 servers, 1 client", servers: 3, clients: 1},
-	{name: "3 servers, 64 clients", servers: 3, clients: 64},
-	{name: "3 servers, 256 clients", servers: 3, clients: 256},
+	{name: "3 servers, 1 job", servers: 3, clients: 1},
+	{name: "3 servers, 64 jobs, 1 client", servers: 3, clients: 64},
+	{name: "3 servers, 64 jobs, 64 clients", servers: 3, clients: 64, locks: 64},
+	{name: "3 servers, 256 jobs, 1 client", servers: 3, clients: 256},
 	{name: "3 servers, whole jobs", servers: 3, clients: 64, wholeJobs: true},
 	{name: "3 servers, 1 lock", servers: 3, clients: 64, locks: 1},
 	{name: "3 servers, 8 locks", servers: 3, clients: 64, locks: 8},
-	{name: "3 slow disks, 1 client", servers: 3, clients: 1, syncDelay: slowSync},
-	{name: "3 slow disks, 64 clients", servers: 3, clients: 64, syncDelay: slowSync},
+	{name: "3 slow disks, 1 job", servers: 3, clients: 1, syncDelay: slowSync},
+	{name: "3 slow disks, 64 jobs, 1 client", servers: 3, clients: 64, syncDelay: slowSync},
 }
 
 // A sample collects the rounds of one service under one load.
