@@ -43,7 +43,7 @@ func TestGuideShowsTheCode(t *testing.T) {
 			}
 		}
 	}
-	for name, guide := range map[string]string{"main.go": "actors.md", "main_test.go": "actors-testing.md"} {
+	for name, guide := range map[string]string{"../first/main.go": "actors.md", "main_test.go": "actors-testing.md"} {
 		if !strings.Contains(read(t, "../../guides/"+guide), "```go\n"+read(t, name)+"```") {
 			t.Errorf("%s does not show all of %s", guide, name)
 		}
