@@ -25,5 +25,6 @@ func (s *Size) Limit(named uint32) uint32 {
 func (s *Size) Paused() bool { return s != nil && s.Slots == 0 }
 
 // Pauses reports whether a pause keeps a request with options o from being granted. It does not
-// apply to a request without a limit, such as an exclusive one for maintenance.
+// apply to a request without a limit, but even an exclusive request waits behind the paused
+// requests that are ahead of it in the queue (Q1).
 func (s *Size) Pauses(o *Options) bool { return s.Paused() && o.Limit != 0 }
