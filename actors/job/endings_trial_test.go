@@ -279,7 +279,7 @@ func (tr *trial) stopActor() {
 	tr.system.Root.Stop(tr.subject.pid)
 }
 
-// stopAllActors stops the jobs as the guide's scheduler does.
+// stopAllActors stops the jobs as the full scheduler does.
 func (tr *trial) stopAllActors() {
 	tr.tellAll()
 	tr.cancelWait(nil)

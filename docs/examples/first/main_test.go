@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -14,7 +15,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/testutil/envtest"
 )
 
-// faultVariable makes the test binary run as the program, and names the fault of its first task.
+// faultVariable makes the test binary run as the program, and names the fault of its tasks.
 const faultVariable = "FIRST_TEST_FAULT"
 
 func TestMain(m *testing.M) {
@@ -30,6 +31,18 @@ func TestMain(m *testing.M) {
 			fmt.Println("about to panic")
 			panic("a bug")
 		}
+	case "slow":
+		var writers atomic.Int32
+		for i := range 2 { // both write orders
+			tasks[i].Func = func(context.Context, *client.Group) error {
+				defer writers.Add(-1)
+				if writers.Add(1) > 1 {
+					return errors.New("two concurrent writers")
+				}
+				time.Sleep(200 * time.Millisecond)
+				return nil
+			}
+		}
 	}
 	main()
 }
@@ -40,6 +53,7 @@ func TestProgramReportsEveryJob(t *testing.T) {
 		texts []string
 	}{
 		"none":  {0, []string{"etl-a writes orders with token", "etl-a finished"}},
+		"slow":  {0, []string{"etl-a finished"}},
 		"error": {1, []string{"etl-a failed: disk full"}},
 		"panic": {1, []string{"about to panic", "etl-a failed: panic: a bug"}},
 	} {
@@ -58,5 +72,24 @@ func TestProgramReportsEveryJob(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestTokensIncreaseAcrossRuns(t *testing.T) {
+	var tokens [2]uint64
+	for i := range tokens {
+		cmd := exec.CommandContext(t.Context(), os.Args[0])
+		cmd.Env = append(os.Environ(), faultVariable+"=none")
+		out, err := cmd.Output()
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, rest, _ := strings.Cut(string(out), "customers with token")
+		if _, err := fmt.Sscan(rest, &tokens[i]); err != nil {
+			t.Fatalf("no token in %q: %v", out, err)
+		}
+	}
+	if tokens[1] <= tokens[0] {
+		t.Errorf("got token %d after a restart, want more than %d", tokens[1], tokens[0])
 	}
 }
