@@ -2,6 +2,7 @@ package transport
 
 import (
 	"crypto/tls"
+	"io/fs"
 	"net/http"
 	"path"
 	"sync/atomic"
@@ -88,6 +89,25 @@ func TestReloadThatIsSlowFailsNoCall(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestReloadIsRetriedAfterAFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeCluster(t, 1)
+		var reloads atomic.Int32
+		f.cfg.APIKey = "old"
+		f.cfg.Reload = func() (*tls.Config, string, error) {
+			if reloads.Add(1) == 1 {
+				return nil, "", fs.ErrNotExist
+			}
+			return nil, "new", nil
+		}
+		c := f.connect(t)
+		f.requireNewKey()
+		if err := getLock(within(t, time.Minute), c); err != nil {
+			t.Errorf("got %v after %d reloads, want a response", err, reloads.Load())
+		}
+	})
 }
 
 func TestReloadRescuesADialWithAnOutdatedKey(t *testing.T) {
