@@ -36,3 +36,35 @@ func ExampleFence_Guard() {
 		log.Fatal(err)
 	}
 }
+
+// This example moves money between two accounts, each of which has its own lock. It needs a
+// PostgreSQL server and a driver.
+func ExampleFence_GuardAll() {
+	ctx := context.Background()
+	db, err := sql.Open("pgx", "postgres://localhost/shop")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer db.Close()
+
+	f := sqlfence.New(db, sqlfence.PostgreSQL)
+	if err := f.CreateSchema(ctx); err != nil {
+		log.Fatal(err)
+	}
+
+	// A job passes the Scope and Token of each lease that protects its writes.
+	tokens := map[string]fence.Token{"accounts/1": 7, "accounts/2": 3}
+	err = f.GuardAll(ctx, tokens, func(tx *sql.Tx) error {
+		const add = `UPDATE account SET balance = balance + $1 WHERE id = $2`
+		if _, err := tx.ExecContext(ctx, add, -10, 1); err != nil {
+			return err
+		}
+		_, err := tx.ExecContext(ctx, add, 10, 2)
+		return err
+	})
+	if stale, ok := errors.AsType[*fence.StaleTokenError](err); ok {
+		log.Print("another job has taken over ", stale.Scope)
+	} else if err != nil {
+		log.Fatal(err)
+	}
+}
