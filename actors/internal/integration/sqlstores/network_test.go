@@ -19,19 +19,24 @@ func isCommit(request []byte) bool {
 	return bytes.HasSuffix(bytes.ToUpper(text), []byte("COMMIT"))
 }
 
+// killConnection makes the server close the connection of tx.
+func (h *harness) killConnection(tx *sql.Tx) {
+	selectID := "SELECT pg_backend_pid()"
+	kill := "SELECT pg_terminate_backend(%d, 30000)"
+	if h.dialect == sqlfence.MySQL {
+		selectID = "SELECT connection_id()"
+		kill = "KILL %d"
+	}
+	var id int
+	h.check(tx.QueryRow(selectID).Scan(&id))
+	h.exec(fmt.Sprintf(kill, id))
+}
+
 func TestServerClosesConnectionDuringCallback(t *testing.T) {
 	forEach(t, serverBackends, func(h *harness) {
-		selectID := "SELECT pg_backend_pid()"
-		kill := "SELECT pg_terminate_backend(%d, 30000)"
-		if h.dialect == sqlfence.MySQL {
-			selectID = "SELECT connection_id()"
-			kill = "KILL %d"
-		}
 		err := h.guard(72, func(tx *sql.Tx) error {
-			var id int
 			h.check(h.put("1", "lost")(tx))
-			h.check(tx.QueryRow(selectID).Scan(&id))
-			h.exec(fmt.Sprintf(kill, id))
+			h.killConnection(tx)
 			return h.put("2", "lost")(tx)
 		})
 		if !errors.Is(err, sqlfence.ErrConnectionLost) || errors.Is(err, fence.ErrOutcomeUnknown) {

@@ -4,6 +4,7 @@ package sqlstores
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"os"
 	"strings"
@@ -45,6 +46,33 @@ func TestP7GuardSatisfiesTheTrigger(t *testing.T) {
 			}
 			h.wantRow("1", pattern)
 		}
+	})
+}
+
+func TestP7GuardAllSatisfiesTheTriggersOfTwoTables(t *testing.T) {
+	forEachLevel(t, []backend{postgres}, func(h *harness) {
+		other := newHarness(h.TB, postgres)
+		h.protect(h.table, h.table)
+		h.protect(other.table, other.table)
+		writeBoth := func(tokens map[string]fence.Token, body string) error {
+			return h.fence.GuardAll(h.ctx, tokens, func(tx *sql.Tx) error {
+				if err := h.put("1", body)(tx); err != nil {
+					return err
+				}
+				return other.put("1", body)(tx)
+			})
+		}
+		tokens := map[string]fence.Token{h.table: 7, other.table: 3}
+		h.check(writeBoth(tokens, "new tokens"))
+		h.check(writeBoth(tokens, "equal tokens"))
+		for scope, token := range tokens {
+			err := writeBoth(map[string]fence.Token{scope: token}, "one token")
+			if pgErr, ok := errors.AsType[*pgconn.PgError](err); !ok || pgErr.Code != "LK002" {
+				h.Errorf("got error %v with only the token of %s, want LK002", err, scope)
+			}
+		}
+		h.wantRow("1", "equal tokens")
+		other.wantRow("1", "equal tokens")
 	})
 }
 
