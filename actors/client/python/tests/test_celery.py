@@ -2,11 +2,14 @@
 
 import sys
 from pathlib import Path
+from unittest.mock import Mock, mock_open
 
 import pytest
 from celery import Celery
 from frameworks import Service, example, lines, swap_decorators, tokens
 from harness import ROOT, eventually, listening
+
+import lkactor
 
 PARTS = 10  # that a task writes unless it is stopped
 
@@ -66,6 +69,19 @@ def test_once_allows_a_retry_and_skips_a_duplicate(app):
     app.send_task("tasks.report", kwargs={"table": "orders", "day": "monday"}, queue="two")
     eventually(lambda: logged("succeeded") == 2)
     assert lines("reports.log") == ["monday orders 0"]
+
+
+@pytest.mark.parametrize(
+    "error, state", [(lkactor.UnavailableError, "SUCCESS"), (lkactor.OutcomeUnknownError, "FAILURE")]
+)
+def test_report_retries_unless_the_outcome_is_unknown(server, error, state):
+    file = mock_open()()
+    fail_once = Mock(side_effect=[error(), file, file])
+    # Celery reuses a task of the same name, so each case needs its own module name.
+    tasks = {"__name__": error.__name__, "open": fail_once}
+    exec(example("Celery"), tasks)
+    assert tasks["report"].apply(["orders", "monday"]).state == state
+    assert fail_once.called
 
 
 def test_wrong_order_of_decorators_is_refused():
