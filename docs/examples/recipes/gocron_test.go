@@ -3,6 +3,8 @@ package recipes
 import (
 	"context"
 	"errors"
+	"os"
+	"regexp"
 	"slices"
 	"sync"
 	"testing"
@@ -65,7 +67,7 @@ func (f *fleet) occupy(s gocron.Scheduler, schedule string, d time.Duration) {
 	check(f.t, err)
 }
 
-// want checks the events of the first 3 min 45 s.
+// want waits for 3 min 45 s, and then checks all the events.
 func (f *fleet) want(events ...string) {
 	f.t.Helper()
 	time.Sleep(3*time.Minute + 45*time.Second)
@@ -114,6 +116,34 @@ func TestTickIsSkippedWhileTheJobRuns(t *testing.T) {
 		f.start("a", slow)
 		f.occupy(f.start("b", slow), "50 * * * * *", 20*time.Second) // b's ticks come while a runs
 		f.want("01:00 a runs", "02:00 a runs", "03:00 a runs")
+	})
+}
+
+// A crashed run keeps its lock for one TTL, so the guide's schedule needs a later tick.
+func TestDocumentedScheduleMakesUpForASkippedTick(t *testing.T) {
+	document, err := os.ReadFile("../../guides/go-recipes.md")
+	check(t, err)
+	schedule := regexp.MustCompile(`CronJob\("(.*?)"`).FindStringSubmatch(string(document))[1]
+	withFleet(t, func(f *fleet) {
+		time.Sleep(time.Hour - 5*time.Second)
+		s, err := gocron.NewScheduler(gocron.WithLocation(time.UTC))
+		check(f.t, err)
+		defer func() { check(f.t, s.Shutdown()) }()
+		task := OncePerPeriod(f.client, "cron/report", time.Hour, func(context.Context, client.Token) error {
+			f.record("runs")
+			return nil
+		})
+		_, err = s.NewJob(gocron.CronJob(schedule, false), task)
+		check(f.t, err)
+		s.Start()
+
+		// This holder stands for the crashed run.
+		check(f.t, f.client.WithLock(f.t.Context(), "cron/report", func(context.Context, *client.Lease) error {
+			time.Sleep(15 * time.Second)
+			return nil
+		}))
+		time.Sleep(50 * time.Minute)
+		f.want("05:00 runs")
 	})
 }
 
