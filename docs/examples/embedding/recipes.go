@@ -85,6 +85,9 @@ type dag struct {
 // newDAG takes over the tasks of s. Their names must be unique among all DAGs and the same in every
 // run, and their locks must not have Once. If a name is repeated or unknown, no task runs, and the
 // scheduler's only result is that error.
+//
+// A task must store its output for later tasks under runID. A skipped task sets no variables, and
+// another run can overwrite a shared table between two tasks.
 func newDAG(s *scheduler, runID string, after map[string][]string) *dag {
 	blocked := slices.Clone(s.tasks)
 	s.tasks = nil
