@@ -34,7 +34,7 @@ func withFleet(t *testing.T, test func(*fleet)) {
 func (f *fleet) record(event string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.events = append(f.events, time.Now().Format("04:05 ")+event)
+	f.events = append(f.events, time.Now().UTC().Format("04:05 ")+event)
 }
 
 // start starts a scheduler that runs one job at a time.
