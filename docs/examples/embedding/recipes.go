@@ -86,8 +86,8 @@ type dag struct {
 // run, and their locks must not have Once. If a name is repeated or unknown, no task runs, and the
 // scheduler's only result is that error.
 //
-// A task must store its output for later tasks under runID. A skipped task sets no variables, and
-// another run can overwrite a shared table between two tasks.
+// A task must store its output for later tasks under the DAG's name and runID. A skipped task sets
+// no variables, and another run can overwrite a shared table between two tasks.
 func newDAG(s *scheduler, runID string, after map[string][]string) *dag {
 	blocked := slices.Clone(s.tasks)
 	s.tasks = nil
