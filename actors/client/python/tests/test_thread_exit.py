@@ -1,0 +1,87 @@
+"""A fork does not overlap with the exit of one of the client's threads."""
+
+import pytest
+from harness import Job
+
+PRELUDE = """
+        import ctypes, os, threading, time, lkactor
+        from lkactor import _loop, _native
+        _native.MAX_EXIT_WAIT = 3600
+        libc = ctypes.CDLL(None)
+
+        def semaphore():
+            memory = (ctypes.c_long * 16)()
+            libc.sem_init(memory, 0, 0)
+            return memory
+
+        began, ended = semaphore(), semaphore()
+
+        def exit_slowly(seconds):
+            # Like OpenSSL's cleanup, these calls run after the calling thread has left Python.
+            pause = ctypes.c_void_p(int(seconds * 1e6))
+            for destructor, value in (libc.sem_post, began), (libc.usleep, pause), (libc.sem_post, ended):
+                key = ctypes.c_uint()
+                libc.pthread_key_create(ctypes.byref(key), destructor)
+                libc.pthread_setspecific(key, value)
+
+        def child_sees(event):
+            if not os.fork():
+                os._exit(libc.sem_trywait(event))
+            return os.wait()[1] == 0
+"""
+
+
+def test_fork_waits_for_an_exiting_thread():
+    code = f"""{PRELUDE}
+        _loop.post(lambda: exit_slowly(0.5))
+        libc.sem_wait(began)
+        print(child_sees(ended))
+    """
+    with Job(code) as job:
+        assert job.finish() == "True\n"
+
+
+def test_fork_gives_up_on_a_thread_that_does_not_exit():
+    code = f"""{PRELUDE}
+        _native.MAX_EXIT_WAIT = 0.1
+        _loop.post(lambda: exit_slowly(1000))
+        libc.sem_wait(began)
+        print(child_sees(ended))
+    """
+    with Job(code) as job:
+        assert job.finish() == "False\n"
+
+
+def test_threads_work_during_a_fork_but_exit_after_it():
+    code = f"""
+        import os
+        os.register_at_fork(before=lambda: work())  # runs after the client's hooks
+        {PRELUDE}
+        def work():
+            for task in (lambda: exit_slowly(0.01)), (lambda: None):
+                done = threading.Event()
+                _loop.post(lambda: (task(), done.set()))
+                done.wait()
+                time.sleep(0.2)
+
+        print(child_sees(began))
+        libc.sem_wait(ended)
+    """
+    with Job(code) as job:
+        assert job.finish() == "False\n"
+
+
+@pytest.mark.parametrize("setup", ["pass", "os.getpid = lambda: ancestor"], ids=["new PID", "ancestor's PID"])
+def test_threads_of_a_child_can_exit(setup):
+    code = f"""{PRELUDE}
+        import signal
+        ancestor = os.getpid()
+        if not os.fork():
+            signal.alarm(20)
+            {setup}
+            _loop.post(lambda: exit_slowly(0.01))
+            os._exit(libc.sem_wait(ended))
+        print(os.wait()[1])
+    """
+    with Job(code) as job:
+        assert job.finish() == "0\n"
