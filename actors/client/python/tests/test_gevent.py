@@ -187,3 +187,19 @@ def test_busy_hub_wakes_a_greenlet_whose_signal_is_lost():
         print(all(waiter.successful() for waiter in waiters))
     """
     assert run_script([textwrap.dedent(lose_signals), PATCH, WAIT], code) == "True\n"
+
+
+def test_no_greenlet_runs_while_a_fork_waits_for_an_exiting_thread():
+    code = """
+        import os
+        from lkactor import _native
+        _native.MAX_EXIT_WAIT = 3600
+        _native._exits.get().begin()
+        other = gevent.spawn(lambda: None)
+        alive = [True, False]  # the thread is gone when the fork checks for the second time
+        _native._exists = lambda _: alive.pop(0)
+        if not os.fork():
+            os._exit(0)
+        print(alive, other.ready())
+    """
+    assert run_script([PATCH], code) == "[] False\n"

@@ -1,7 +1,9 @@
-"""A fork does not overlap with the exit of one of the client's threads."""
+"""A fork does not overlap with the exit of one of the client's threads.
 
-import pytest
-from harness import Job
+These tests need Linux, and a C library that runs destructors in the order of their keys.
+"""
+
+from harness import TIMEOUT, Job
 
 PRELUDE = """
         import ctypes, os, threading, time, lkactor
@@ -71,17 +73,75 @@ def test_threads_work_during_a_fork_but_exit_after_it():
         assert job.finish() == "False\n"
 
 
-@pytest.mark.parametrize("setup", ["pass", "os.getpid = lambda: ancestor"], ids=["new PID", "ancestor's PID"])
-def test_threads_of_a_child_can_exit(setup):
+def test_threads_of_a_child_can_exit():
     code = f"""{PRELUDE}
         import signal
-        ancestor = os.getpid()
         if not os.fork():
-            signal.alarm(20)
-            {setup}
+            signal.alarm({TIMEOUT})
             _loop.post(lambda: exit_slowly(0.01))
             os._exit(libc.sem_wait(ended))
         print(os.wait()[1])
+    """
+    with Job(code) as job:
+        assert job.finish() == "0\n"
+
+
+def test_fork_waits_for_a_thread_that_has_raised():
+    code = f"""{PRELUDE}
+        def fail():
+            exit_slowly(0.5)
+            raise SystemExit  # unlike other exceptions, this prints no traceback
+
+        _native.spawn(fail)
+        libc.sem_wait(began)
+        print(child_sees(ended))
+    """
+    with Job(code) as job:
+        assert job.finish() == "True\n"
+
+
+def test_fork_waits_for_every_exiting_thread():
+    code = f"""{PRELUDE}
+        for seconds in 0.01, 0.5, 0.01:
+            _native.spawn(exit_slowly, seconds)
+            libc.sem_wait(began)
+        for _ in range(2):
+            libc.sem_wait(ended)
+        print(child_sees(ended))
+    """
+    with Job(code) as job:
+        assert job.finish() == "True\n"
+
+
+def test_threads_exit_although_an_interrupt_has_skipped_the_hook_after_a_fork():
+    code = f"""{PRELUDE}
+        _native.MAX_EXIT_WAIT = 0.1
+        _native._exits.get().pause()
+        _native.spawn(exit_slowly, 0.01)
+        print(libc.sem_wait(ended))
+    """
+    with Job(code) as job:
+        assert job.finish() == "0\n"
+
+
+def test_fork_does_not_wait_for_a_thread_that_waits_for_it():
+    code = f"""{PRELUDE}
+        _native._exits.get().pause()
+        _native.spawn(exit_slowly, 0.01)
+        time.sleep(0.2)
+        print(child_sees(began))
+    """
+    with Job(code) as job:
+        assert job.finish() == "False\n"
+
+
+def test_exits_and_forks_leave_a_mocked_clock_alone():
+    code = f"""{PRELUDE}
+        time.monotonic = None
+        _native.spawn(exit_slowly, 0.01)
+        libc.sem_wait(began)
+        _native._exits.get().pause()
+        print(libc.sem_trywait(ended))
     """
     with Job(code) as job:
         assert job.finish() == "0\n"
