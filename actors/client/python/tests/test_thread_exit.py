@@ -145,3 +145,41 @@ def test_exits_and_forks_leave_a_mocked_clock_alone():
     """
     with Job(code) as job:
         assert job.finish() == "0\n"
+
+
+def test_fork_does_not_wait_for_a_thread_that_has_reused_an_old_id():
+    code = f"""{PRELUDE}
+        exits = _native._Exits()
+        _native.MAX_EXIT_WAIT = 0
+        exits.begin()  # the main thread's ID stays in use
+        print(exits._any_exiting())
+    """
+    with Job(code) as job:
+        assert job.finish() == "False\n"
+
+
+def test_end_of_a_fork_leaves_the_fork_of_another_thread_announced():
+    code = f"""{PRELUDE}
+        exits = _native._Exits()
+        other = threading.Thread(target=exits.pause)
+        other.start()
+        other.join()
+        exits.pause()
+        exits.resume()
+        print(exits._any_forking())
+    """
+    with Job(code) as job:
+        assert job.finish() == "True\n"
+
+
+def test_fork_gives_up_although_threads_keep_exiting():
+    code = f"""{PRELUDE}
+        exits = _native._Exits()
+        _native.MAX_EXIT_WAIT = 0
+        exiting = [True, True, False]
+        exits._any_exiting = lambda: exiting.pop(0)
+        exits.pause()
+        print(any(exiting))
+    """
+    with Job(code) as job:
+        assert job.finish() == "True\n"
