@@ -137,7 +137,7 @@ def test_fork_does_not_wait_for_a_thread_that_waits_for_it():
 
 def test_exits_and_forks_leave_a_mocked_clock_alone():
     code = f"""{PRELUDE}
-        time.monotonic = None
+        time.monotonic = _native.monotonic = None  # freezegun replaces imported names too
         _native.spawn(exit_slowly, 0.01)
         libc.sem_wait(began)
         _native._exits.get().pause()
