@@ -183,3 +183,29 @@ def test_fork_gives_up_although_threads_keep_exiting():
     """
     with Job(code) as job:
         assert job.finish() == "True\n"
+
+
+def test_only_the_newest_exits_are_remembered():
+    code = f"""{PRELUDE}
+        exits = _native._Exits()
+        _native.MAX_EXITING_THREADS = 2
+        for wait in 0, 0, 3600, 0, 0:
+            _native.MAX_EXIT_WAIT = wait
+            exits.begin()
+            print(exits._any_exiting())
+    """
+    with Job(code) as job:
+        assert job.finish().split() == ["False", "False", "True", "True", "False"]
+
+
+def test_fork_looks_for_exits_while_threads_announce_them():
+    """The two threads can interfere only on free-threaded Python."""
+    code = f"""{PRELUDE}
+        exits = _native._Exits()
+        other = threading.Thread(target=lambda: [exits.begin() for _ in range(100_000)])
+        other.start()
+        while other.is_alive():
+            exits._any_exiting()
+    """
+    with Job(code) as job:
+        assert job.finish() == ""
