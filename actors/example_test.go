@@ -32,6 +32,9 @@ func ExampleStart() {
 	}
 	log.Println("exporting with token", l.Token())
 	fmt.Println("holding", l.Lock())
+	if err := l.Release(ctx); err != nil {
+		log.Fatal(err)
+	}
 	// Output: holding exports/daily
 }
 
