@@ -209,3 +209,17 @@ def test_fork_looks_for_exits_while_threads_announce_them():
     """
     with Job(code) as job:
         assert job.finish() == ""
+
+
+def test_thread_leaves_sys_modules_alone_while_it_waits_for_a_fork():
+    code = f"""{PRELUDE}
+        exits = _native._Exits()
+        forking = [True, True, False]
+        exits._any_forking = lambda: forking.pop(0)
+        original, lookups = _native._original, []
+        _native._original = lambda *args: lookups.append(args) or original(*args)
+        exits.begin()
+        print(len(lookups))
+    """
+    with Job(code) as job:
+        assert job.finish() == "1\n"
