@@ -211,15 +211,18 @@ def test_fork_looks_for_exits_while_threads_announce_them():
         assert job.finish() == ""
 
 
-def test_thread_leaves_sys_modules_alone_while_it_waits_for_a_fork():
+def test_threads_do_not_lock_sys_modules():
+    """On free-threaded Python 3.13, a forked child would sometimes inherit the lock and hang."""
     code = f"""{PRELUDE}
-        exits = _native._Exits()
-        forking = [True, True, False]
-        exits._any_forking = lambda: forking.pop(0)
-        original, lookups = _native._original, []
-        _native._original = lambda *args: lookups.append(args) or original(*args)
-        exits.begin()
-        print(len(lookups))
+        import sys, types
+
+        class Modules(dict):
+            get = None
+
+        _native.sys = types.SimpleNamespace(modules=Modules(), platform=sys.platform)
+        _native._Exits().pause()
+        print(_native.gevent())
+        _native.sys = sys
     """
     with Job(code) as job:
-        assert job.finish() == "1\n"
+        assert job.finish() == "None\n"
