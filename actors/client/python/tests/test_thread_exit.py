@@ -211,7 +211,7 @@ def test_fork_looks_for_exits_while_threads_announce_them():
         assert job.finish() == ""
 
 
-def test_threads_do_not_lock_sys_modules():
+def test_finding_that_gevent_is_absent_does_not_lock_sys_modules():
     """On free-threaded Python 3.13, a forked child would sometimes inherit the lock and hang."""
     code = f"""{PRELUDE}
         import sys, types
