@@ -81,13 +81,16 @@ def test_interrupt_inside_threading_reaches_caller(client):
 def test_forked_child_does_not_release(server, fork):
     code = f"""{PRELUDE}
         sys.setswitchinterval(60)
-        parked, forked = threading.Event(), threading.Event()
+        parked = threading.Event()
+        reader, writer = os.pipe()
         with client.session() as session, session.lock("a") as lease:
             # Without hooks, the GIL survives a fork only if no other thread is waiting for it.
-            lkactor._loop.post(lambda: (parked.set(), forked.wait()))
+            # Block the background thread on a pipe, because since Python 3.13, a wait for a lock or
+            # an Event leaves the child with a dangling pointer to the waiting thread's stack.
+            lkactor._loop.post(lambda: (parked.set(), os.read(reader, 1)))
             parked.wait()
             if {fork}():
-                forked.set()
+                os.write(writer, b"x")
                 for _ in range(50):  # the child must not use the same connections
                     assert client.read("a", "k") is None
                 print(os.wait()[1])
