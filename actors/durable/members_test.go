@@ -597,11 +597,17 @@ func TestTypoInOwnAddressIsReportedAndNotStored(t *testing.T) {
 		eventually(t, "the member", func() bool { return mistyped.Ready() == nil })
 		must(t, a.TransferLeader(t.Context(), "c"))
 		time.Sleep(time.Minute)
+		// Only a sole voter may store its own address when it adds or replaces a member.
+		must(t, mistyped.ReplaceMember(t.Context(), "b", address("b")))
 		a.acquire("L")
+		stored, _ := mistyped.parts.node.Members().Find(mistyped.parts.self.ID)
+		equal(t, "the address of c", stored.Address, address("c"))
 		mistyped.stop()
 		equal(t, "warnings", strings.Count(log.String(), "configured="+address("z")+" in_cluster="+address("c")), 1)
 
+		correctedLog := c.captureLog()
 		c.start("c").acquire("M")
+		equal(t, "warnings after the correction", strings.Count(correctedLog.String(), "in_cluster="), 0)
 	})
 }
 
