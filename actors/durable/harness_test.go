@@ -375,8 +375,15 @@ func (c *cluster) startAll() {
 	}
 }
 
+// start starts or restarts a member. A restart works only in a synctest bubble.
 func (c *cluster) start(name string) *testMember {
 	c.t.Helper()
+	if c.members[name] != nil {
+		// Let the leader handle the member's last acknowledgment now. If it arrived after the
+		// restart, the leader could stop probing the member, which would then not be ready until
+		// the next entry is logged.
+		synctest.Wait()
+	}
 	o := c.options
 	o.Member = name
 	o.Cluster = &Cluster{

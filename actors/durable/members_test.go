@@ -580,9 +580,7 @@ func TestTypoInOwnAddressIsReportedAndNotStored(t *testing.T) {
 		c := newCluster(t, Config{})
 		a := c.lead("a")
 		c.members["c"].stop()
-		// Let the leader handle c's last acknowledgment now. If it arrived after the restart, the
-		// leader could stop probing c, and c would not be ready until the next entry is logged.
-		synctest.Wait()
+		synctest.Wait() // for the same reason as in cluster.start
 
 		var log bytes.Buffer // the handler serializes its writes
 		o := Config{Member: "c", Cluster: &Cluster{
