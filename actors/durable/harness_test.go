@@ -375,13 +375,13 @@ func (c *cluster) startAll() {
 	}
 }
 
-// start starts or restarts a member. A restart works only in a synctest bubble.
+// start starts or restarts a member. A restart panics outside a synctest bubble.
 func (c *cluster) start(name string) *testMember {
 	c.t.Helper()
 	if c.members[name] != nil {
 		// Let the leader handle the member's last acknowledgment now. If it arrived after the
-		// restart, the leader could stop probing the member, which would then not be ready until
-		// the next entry is logged.
+		// restart, the leader could stop probing the member. A follower is ready only once it has
+		// received an append, so it would then have to wait for the next entry.
 		synctest.Wait()
 	}
 	o := c.options

@@ -595,11 +595,13 @@ func TestTypoInOwnAddressIsReportedAndNotStored(t *testing.T) {
 		eventually(t, "the member", func() bool { return mistyped.Ready() == nil })
 		must(t, a.TransferLeader(t.Context(), "c"))
 		time.Sleep(time.Minute)
-		// Only a sole voter may store its own address when it adds or replaces a member.
-		must(t, mistyped.ReplaceMember(t.Context(), "b", address("b")))
-		a.acquire("L")
+		// Replacing b with itself changes nothing, but reaches the code in which a sole voter stores
+		// its own address. This leader must not do that.
+		err = mistyped.ReplaceMember(t.Context(), "b", address("b"))
 		stored, _ := mistyped.parts.node.Members().Find(mistyped.parts.self.ID)
 		equal(t, "the address of c", stored.Address, address("c"))
+		must(t, err)
+		a.acquire("L")
 		mistyped.stop()
 		equal(t, "warnings", strings.Count(log.String(), "configured="+address("z")+" in_cluster="+address("c")), 1)
 
