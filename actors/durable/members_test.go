@@ -598,6 +598,7 @@ func TestTypoInOwnAddressIsReportedAndNotStored(t *testing.T) {
 		// Replacing b with itself changes nothing, but reaches the code in which a sole voter stores
 		// its own address. This leader must not do that.
 		err = mistyped.ReplaceMember(t.Context(), "b", address("b"))
+		// Check the address first, because a stored typo also makes the call fail.
 		stored, _ := mistyped.parts.node.Members().Find(mistyped.parts.self.ID)
 		equal(t, "the address of c", stored.Address, address("c"))
 		must(t, err)

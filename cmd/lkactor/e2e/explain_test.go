@@ -34,7 +34,9 @@ const yesterday = `{"tick":{"wallTime":%q}}
 
 // adoptHistory moves a recorded history into a data directory, as if its server had written it.
 func (sh *shell) adoptHistory(from, data string) {
-	sh.run("lkactor locks", 0, "") // a new server prints its address before it stores its cluster ID
+	// A new server prints its address before it stores its cluster ID, but serves requests only
+	// afterwards.
+	sh.run("lkactor locks", 0, "")
 	id := sh.run("cat "+data+"/member.json", 0, `"cluster":"(.*?)"`)
 	sh.run(fmt.Sprintf(`sed -i '1s/"%s"/"%s"/' %s/*; mv %[3]s %s/history`, historytest.Cluster, id, from, data), 0, "")
 }
