@@ -26,3 +26,19 @@ func checkRestore(k *kubelet, blocks []string, asAdmin, runJob string, token int
 	k.run(asAdmin+"lkactor locks kept", 0, `\nkept +min-hold`)
 	nextJob("after-restore")
 }
+
+// checkMoveToSingleServer restores another server's backup on a single server that has just been
+// deployed. It changes the last blocks of the document as their text says.
+func checkMoveToSingleServer(k *kubelet, blocks []string, asAdmin string) {
+	backUpOldSetup(k.shell, "monday.backup")
+	forSingleServer := strings.NewReplacer("lkactor-{0,1,2}", "lkactor-0", "--replicas=3", "--replicas=1")
+	stopServer := forSingleServer.Replace(blocks[0])
+	restore := forSingleServer.Replace(blocks[1])
+	_, resumeJobs, _ := strings.Cut(blocks[2], "\ndone\n") // there are no members to add
+
+	k.complete(k.startScript(stopServer))
+	k.complete(k.startScript(restore))
+	k.complete(k.startScript(resumeJobs + "kubectl -n lkactor rollout status statefulset/lkactor"))
+	k.run(asAdmin+showMovedState, 0, movedState)
+	k.run("rm monday.backup", 0, "") // checkRestore needs the name
+}

@@ -52,7 +52,7 @@ func TestKubernetes(t *testing.T) {
 	deleteVolume := blocks[9]
 	replace := blocks[10]
 
-	token := checkSingleServer(k, blocks[1:5])
+	token := checkSingleServer(k, blocks[1:5], blocks[11:])
 
 	k.dnsReady.Store(false)
 	k.run(createSecrets, 0, "")
@@ -107,9 +107,9 @@ func TestKubernetes(t *testing.T) {
 	checkRestore(k, blocks[11:], asAdmin, runJob, token+1)
 }
 
-// checkSingleServer follows the blocks about the single server, and then deletes everything but the
-// namespace. It returns the token of the example job.
-func checkSingleServer(k *kubelet, blocks []string) int64 {
+// checkSingleServer follows the blocks about the single server, moves another server's state to it,
+// and finally deletes everything but the namespace. It returns the token of the example job.
+func checkSingleServer(k *kubelet, blocks, restoreBlocks []string) int64 {
 	start := blocks[0]
 	runJob := strings.ReplaceAll(blocks[1], "export-now", "export-single")
 	restart := blocks[2]
@@ -119,6 +119,7 @@ func checkSingleServer(k *kubelet, blocks []string) int64 {
 	k.syncRecords()
 	k.dnsReady.Store(true)
 	k.complete(k.startScript(start))
+	checkMoveToSingleServer(k, restoreBlocks, asAdmin)
 	k.complete(k.startScript(runJob))
 	token := checkJobOutput(k, "export-single", 1)
 	k.run(showStatus, 0, "standalone")
