@@ -119,6 +119,8 @@ func checkSingleServer(k *kubelet, blocks, restoreBlocks []string) int64 {
 	k.syncRecords()
 	k.dnsReady.Store(true)
 	k.complete(k.startScript(start))
+	// Check the manifest's token floor now, because a restore sets its own.
+	k.run(asAdmin+"lkactor run --lock fresh -- printenv LKACTOR_TOKEN", 0, `^\d{16}\n`)
 	checkMoveToSingleServer(k, restoreBlocks, asAdmin)
 	k.complete(k.startScript(runJob))
 	token := checkJobOutput(k, "export-single", 1)
