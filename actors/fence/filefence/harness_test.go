@@ -26,6 +26,13 @@ func wantError(t *testing.T, got, want error) {
 	}
 }
 
+func wantMessage(t *testing.T, got error, want string) {
+	t.Helper()
+	if got == nil || !strings.Contains(got.Error(), want) {
+		t.Errorf("got error %v, want it to contain %q", got, want)
+	}
+}
+
 // newRoot returns an empty directory whose path ends in /root.
 func newRoot(t *testing.T) string {
 	root := filepath.Join(t.TempDir(), "root")
