@@ -293,6 +293,13 @@ func TestSignalsToTheWrapperReachTheJob(t *testing.T) {
 	})
 }
 
+// On macOS, the wait status of such a job does not report Stopped. The job repeats SIGCONT, because
+// on a busy machine the first one can precede SIGSTOP.
+func TestPausedJobIsNotFinished(t *testing.T) {
+	const script = `while sleep 0.5 && kill -CONT $$; do :; done & kill -STOP $$; exit 3`
+	runScenarios(t, []scenario{{name: "resumed", script: script, want: "code 3"}})
+}
+
 func TestOnlyTheFirstTerminatingSignalInterruptsTheWait(t *testing.T) {
 	defer signal.Reset()
 	ctx, signals := CatchSignals(t.Context())
