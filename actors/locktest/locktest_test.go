@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"unsafe"
 
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/locktest"
@@ -97,6 +98,18 @@ func TestDisconnectAppliesToLaterSessions(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		_, err := env.Client.NewSession(ctx, "a")
+		wantError(t, err, context.DeadlineExceeded)
+	})
+}
+
+func TestDisconnectCopiesBorrowedName(t *testing.T) {
+	locktest.Run(t, func(t *testing.T, env *locktest.Env) {
+		buffer := []byte("orders")
+		env.Disconnect(unsafe.String(&buffer[0], len(buffer)))
+		clear(buffer)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err := env.Client.NewSession(ctx, "orders")
 		wantError(t, err, context.DeadlineExceeded)
 	})
 }

@@ -3,6 +3,7 @@ package locktest
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync"
 
 	"github.com/leasekeeper/lkactor/actors/client"
@@ -77,7 +78,7 @@ func (n *network) isDisconnected(name string) bool {
 func (n *network) setDisconnected(name string, disconnected bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.disconnected[name] = disconnected
+	n.disconnected[strings.Clone(name)] = disconnected
 }
 
 // reconnectAll reconnects every session. It returns the names that the test has mentioned although
