@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/durable/internal/node"
@@ -107,9 +108,10 @@ type Cluster struct {
 	intercept func(node.Network) node.Network
 }
 
-// withDefaults returns a validated copy of config with the defaults filled in.
+// withDefaults returns a validated copy of config with the defaults filled in. It copies the
+// strings too, because the caller may reuse their memory.
 func (config Config) withDefaults() (Config, error) {
-	config.Member = cmp.Or(config.Member, DefaultMember)
+	config.Member = cmp.Or(strings.Clone(config.Member), DefaultMember)
 	config.HistoryMaxBytes = cmp.Or(config.HistoryMaxBytes, DefaultHistoryMaxBytes)
 	config.HistoryFileBytes = cmp.Or(config.HistoryFileBytes, DefaultHistoryFileBytes)
 	config.HistoryFileBytes = min(config.HistoryFileBytes, config.HistoryMaxBytes/2)
@@ -118,7 +120,11 @@ func (config Config) withDefaults() (Config, error) {
 	}
 
 	c := *config.Cluster
-	c.Listen = cmp.Or(c.Listen, defaultListen(c.Members[config.Member]))
+	c.Members = make(map[string]string, len(c.Members))
+	for name, address := range config.Cluster.Members {
+		c.Members[strings.Clone(name)] = strings.Clone(address)
+	}
+	c.Listen = cmp.Or(strings.Clone(c.Listen), defaultListen(c.Members[config.Member]))
 	c.Timeout = cmp.Or(c.Timeout, DefaultTimeout)
 	if c.network == nil {
 		c.network = peer.TCP{}

@@ -7,10 +7,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
+	"unsafe"
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
@@ -312,4 +314,30 @@ func TestEmptyDirectoryNameIsRefused(t *testing.T) {
 	t.Chdir(t.TempDir())
 	_, err := Open("", Config{})
 	wantError(t, err, "the name of the data directory is empty")
+}
+
+// The web framework Fiber overwrites the strings of a request once its handler has returned.
+func TestOpenCopiesBorrowedStrings(t *testing.T) {
+	t.Parallel()
+	var buffers [][]byte
+	borrow := func(text string) string {
+		buffer := []byte(text)
+		buffers = append(buffers, buffer)
+		return unsafe.String(&buffer[0], len(buffer))
+	}
+	const address = "127.0.0.1:1"
+	dir := t.TempDir()
+	members := map[string]string{borrow("orders"): borrow(address)}
+	cluster := &Cluster{Members: members, Listen: borrow(address), Join: true}
+	j, err := Open(borrow(dir), Config{Member: borrow("orders"), Cluster: cluster})
+	must(t, err)
+	defer j.Close()
+	for _, buffer := range buffers {
+		clear(buffer)
+	}
+
+	got := []string{j.store.Dir(), j.config.Member, j.config.Cluster.Listen, j.config.Cluster.Members["orders"]}
+	if want := []string{dir, "orders", address, address}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
 }

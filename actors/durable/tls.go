@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 
 	"github.com/leasekeeper/lkactor/actors/certs"
@@ -26,7 +27,7 @@ func LoadTLS(dir string) (func() *tls.Config, error) {
 		return nil, fmt.Errorf("durable: loading certificates: %w; use this member's folder from "+
 			"'lkactor cluster init', or renew it with 'lkactor cluster update' and copy all of its files", err)
 	}
-	folder := &tlsFolder{dir: dir, lastValid: config}
+	folder := &tlsFolder{dir: strings.Clone(dir), lastValid: config}
 	return folder.config, nil
 }
 

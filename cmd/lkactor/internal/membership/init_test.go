@@ -12,6 +12,7 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+	"unsafe"
 
 	"github.com/leasekeeper/lkactor/actors/durable"
 )
@@ -107,6 +108,17 @@ func TestLoadTLSNamesTheBadFile(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestLoadTLSCopiesBorrowedDirectory(t *testing.T) {
+	initTwoClusters(t)
+	buffer := []byte("ours/a")
+	load, err := durable.LoadTLS(unsafe.String(&buffer[0], len(buffer)))
+	must(t, err)
+	copy(buffer, "ours/b")
+	if name := load().Certificates[0].Leaf.Subject.CommonName; name != "a" {
+		t.Errorf("got the certificate of member %q, want that of a", name)
 	}
 }
 
