@@ -11,6 +11,7 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+	"unsafe"
 
 	"github.com/leasekeeper/lkactor/actors/fence"
 )
@@ -204,6 +205,14 @@ func TestRelativeRootIsResolvedOnce(t *testing.T) {
 	if got := content(t, root, "deep/out"); got != "new" {
 		t.Errorf("got %q, want the content in the original directory", got)
 	}
+}
+
+// The web framework Fiber overwrites the strings of a request once its handler has returned.
+func TestNewCopiesBorrowedRoot(t *testing.T) {
+	buffer := []byte(newRoot(t))
+	p := openPublisher(unsafe.String(&buffer[0], len(buffer)))
+	clear(buffer)
+	check(t, publishFile(p, 71, "out", "new"))
 }
 
 // A missing root may be an unmounted disk, so it must not be mistaken for a root that has not

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"unsafe"
 
 	"github.com/leasekeeper/lkactor/actors/fence/internal/source"
 )
@@ -73,5 +74,19 @@ func TestSourceSkipsEmptyDirectories(t *testing.T) {
 	read, total := src.Progress()
 	if read != 4 || total != 4 || err != nil {
 		t.Errorf("Copy read %d of %d bytes and returned %v, want 4 of 4", read, total, err)
+	}
+}
+
+// The web framework Fiber overwrites the strings of a request once its handler has returned.
+func TestNewCopiesBorrowedPath(t *testing.T) {
+	_, path := newSource(t)
+	buffer := []byte(path)
+	src, err := source.New(unsafe.String(&buffer[0], len(buffer)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	clear(buffer)
+	if got := src.FileName(); got != "data" {
+		t.Errorf("got the name %q, want %q", got, "data")
 	}
 }
