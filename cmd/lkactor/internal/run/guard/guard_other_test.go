@@ -26,3 +26,8 @@ func TestWholeGroupGetsSIGTERMWithoutPS(t *testing.T) {
 		},
 	})
 }
+
+// The shell would not notice that the job has stopped, so the guard resumes it.
+func TestJobIsResumedAfterCtrlZ(t *testing.T) {
+	runScenarios(t, []scenario{{name: "SIGTSTP", script: `kill -TSTP $$; exit 3`, want: "code 3"}})
+}
