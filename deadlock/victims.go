@@ -40,8 +40,9 @@ type clientMarks struct {
 // must have found a cycle through r.
 //
 // The rules abort the youngest client on any cycle and then search again, which is quadratic if
-// there are many victims (D3 to D6). One search is enough, because a client is aborted if and only
-// if it is the youngest member of some cycle: aborting younger clients leaves that cycle intact.
+// there are many victims (D3 to D6). One search is usually enough, because a client is aborted if
+// and only if it is the youngest member of some cycle: aborting younger clients leaves that cycle
+// intact. [FindVictims] describes the exception.
 //
 // Let the cost of a path be the highest age on it. A client is then a victim if its age exceeds
 // the costs of both the cheapest path from r to it and the cheapest path from it back to r. In
