@@ -225,8 +225,9 @@ def test_large_values_are_split_into_batches(client):
         assert job.result(TIMEOUT) == value
 
 
-def test_threads_do_not_wake_together(client):
+def test_threads_do_not_wake_together(client, monkeypatch):
     """Each thread that waits for the GIL is scheduled 200 times per second."""
+    monkeypatch.setattr("lkactor._clock.MAX_WAIT", LONG_TTL)  # threads that wake to read the clock would count too
     with pytest.raises(lkactor.LeaseLostError), client.lock("a") as lease:
         threads = [background(lease.lost.wait) for _ in range(300)]
         time.sleep(0.5)
