@@ -53,6 +53,17 @@ func TestCopyStopsWhenCanceled(t *testing.T) {
 	}
 }
 
+func TestEmptyPathIsNotTheWorkingDirectory(t *testing.T) {
+	_, path := newSource(t)
+	t.Chdir(filepath.Dir(path))
+	if _, err := source.New(""); !strings.Contains(fmt.Sprint(err), "path is empty") {
+		t.Errorf(`New("") returned %v, want an error about the empty path`, err)
+	}
+	if _, err := source.New("."); err != nil {
+		t.Errorf(`New(".") returned %v, want no error`, err)
+	}
+}
+
 func TestSourceSkipsEmptyDirectories(t *testing.T) {
 	dir := t.TempDir()
 	mkdirErr := os.MkdirAll(filepath.Join(dir, "a", "empty"), 0o777)
