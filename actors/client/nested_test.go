@@ -33,6 +33,23 @@ func TestNestedWithLockFailsAtOnce(t *testing.T) {
 	})
 }
 
+// docs/guides/go.md says which context to give a background call.
+func TestBackgroundCallWaitsOnlyWithAnUnrelatedContext(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		detached := make(chan error, 1)
+		unrelated := make(chan error, 1)
+		err := c.WithLock(t.Context(), "A", func(ctx context.Context, _ *client.Lease) error {
+			go func() { detached <- c.WithLock(context.WithoutCancel(ctx), "A", doNothing) }()
+			go func() { unrelated <- c.WithLock(context.Background(), "A", doNothing) }()
+			time.Sleep(time.Second)
+			return nil
+		})
+		check(t, err)
+		wantError(t, <-detached, client.ErrAlreadyHeld)
+		check(t, <-unrelated)
+	})
+}
+
 func TestNestedCallWaitsForOtherHolders(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
 		acquire(t, open(t, c, "other"), "B", client.ExpireAfter(time.Minute))
