@@ -4,6 +4,8 @@ package run
 
 import (
 	"context"
+	"os"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -51,6 +53,17 @@ func TestWaitAndConnectTimeout(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestKubernetesJobCanStartDuringAnOutage(t *testing.T) {
+	manifest, err := os.ReadFile("../../../../docs/deploy/job/cronjob.yaml")
+	check(t, err)
+	flags := regexp.MustCompile(`--(lock|ttl|wait|connect-timeout)=\S+`).FindAllString(string(manifest), -1)
+	inBubble(t, func(t *testing.T, h *harness) {
+		c := h.dropping(func(*pb.Request) bool { return h.elapsed() < 9*time.Minute })
+		_, err := h.acquire(c, strings.Join(flags, " "))
+		check(t, err)
+	})
 }
 
 func TestZeroWaitJoinsNoQueue(t *testing.T) {
