@@ -24,6 +24,8 @@ import (
 const (
 	apiServer = "https://127.0.0.1:6443"
 	coreAPI   = "/api/v1/namespaces/lkactor/"
+	// A pod with missingImage stays pending, as if its image could not be pulled.
+	missingImage = "lkactor:missing"
 )
 
 // insecureClient skips certificate verification, as the kubelet's probes do.
@@ -64,6 +66,7 @@ type pod struct {
 }
 
 type container struct {
+	Image         string
 	Command, Args []string
 	Env           []struct {
 		Name, Value string
@@ -195,6 +198,9 @@ func (k *kubelet) syncPod(p *pod) {
 		p = old
 	} else if old != nil {
 		old.stop()
+	}
+	if p.Spec.Containers[0].Image == missingImage {
+		return
 	}
 	volumes, ok := k.mount(p)
 	if p.process == nil {

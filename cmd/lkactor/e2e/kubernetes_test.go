@@ -136,12 +136,26 @@ func checkSingleServer(k *kubelet, blocks, restoreBlocks []string) int64 {
 	}
 	k.complete(k.startScript(asAdmin + "lkactor locks kept | grep ' held '; touch restarted"))
 	k.complete(job)
+	checkUpdateAfterWrongTag(k)
 
 	k.complete(k.startScript(`kubectl delete -k docs/deploy/single
 		kubectl -n lkactor delete pods,pvc,secrets,endpointslices --all
 		rm -r lkactor-secrets`))
 	checkValidation(k, "single", 3)
 	return token
+}
+
+// checkUpdateAfterWrongTag checks that an update replaces the single server's pod even if that pod
+// has never been ready.
+func checkUpdateAfterWrongTag(k *kubelet) {
+	k.run("kubectl -n lkactor set image statefulset/lkactor lkactor="+missingImage, 0, "")
+	k.syncUntil("a pod with the wrong tag", func() bool {
+		var p pod
+		return k.get(coreAPI+"pods/lkactor-0", &p) && p.Spec.Containers[0].Image == missingImage
+	})
+	k.complete(k.startScript(`kubectl apply -k docs/deploy/single
+		kubectl -n lkactor rollout status statefulset/lkactor`))
+	k.run("kubectl -n lkactor get pod/lkactor-0", 0, " Running ")
 }
 
 // checkValidation checks that the API server accepts the manifests and rejects broken copies.
