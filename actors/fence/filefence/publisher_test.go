@@ -221,3 +221,23 @@ func TestMissingRootIsAnError(t *testing.T) {
 	p := openPublisher(filepath.Join(t.TempDir(), "missing"))
 	wantError(t, publishFile(p, 71, "out", "new"), fs.ErrNotExist)
 }
+
+// An unset variable must not make a job replace files in its working directory.
+func TestEmptyRootIsAnError(t *testing.T) {
+	root := newRoot(t)
+	t.Chdir(root)
+	check(t, publishTree(openPublisher("."), 71, "out", "old"))
+
+	p := openPublisher("")
+	_, resolveErr := p.Resolve("out")
+	pruneErr := p.Prune(t.Context(), "s", 72, "out", fence.Retention{Keep: 1})
+	fileErr := publishFile(p, 72, "out", "new")
+	treeErr := publishTree(p, 72, "out", "new")
+	for _, err := range []error{resolveErr, pruneErr, fileErr, treeErr} {
+		wantError(t, err, fence.ErrInvalid)
+		wantMessage(t, err, "the root is empty")
+	}
+	if got := content(t, root, "out"); got != "old" {
+		t.Errorf("got %q in the working directory, want %q", got, "old")
+	}
+}
