@@ -29,7 +29,7 @@ func (h *harness) refusingSession(id string, reason pb.Reason) *client.Client {
 // The lock a is busy for a minute, so a conflict that is noticed late takes time.
 func TestConflictWithAParentIsNoticedBeforeAnyWait(t *testing.T) {
 	const (
-		reentrant = "Locks are not reentrant"
+		reentrant = "Locks are not reentrant.* unless the parent handed it to a scheduler"
 		pool      = "Give the nested command a pool of its own, or start it after the parent has released its slot"
 		upgrade   = "cannot be upgraded. Give the parent --lock z"
 	)
