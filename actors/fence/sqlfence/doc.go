@@ -8,5 +8,8 @@
 // The table lkactor_fence holds the highest accepted token of each scope. Guard locks the scope's
 // row before it compares tokens, and holds the lock until the transaction ends. A writer with a
 // higher token therefore cannot get in between the check and the commit, at any isolation level.
+// Galera's nodes share no row locks, so if two writers overlap on different nodes, one of them
+// fails instead; see [MySQL].
+//
 // The Python client and the psql commands in docs/guides/fencing.md use the same table.
 package sqlfence
