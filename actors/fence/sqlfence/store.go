@@ -34,6 +34,8 @@ func (s Store) Write(ctx context.Context, scope, key, value string, token fence.
 		return err
 	}
 	// No statement follows the write, so it needs no protection from a transaction that ends early.
+	// Write would not notice if Galera silently ended the transaction before the write. Races on a
+	// real cluster have shown such an end in GuardAll, but never in Write.
 	unchecked := *s.Fence
 	unchecked.checkTx = false
 	return unchecked.Guard(ctx, scope, token, func(tx *sql.Tx) error {
