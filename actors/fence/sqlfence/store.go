@@ -33,9 +33,9 @@ func (s Store) Write(ctx context.Context, scope, key, value string, token fence.
 	if err := fence.ValidateName(key); err != nil {
 		return err
 	}
-	// No statement follows the write, so it needs no protection from a transaction that ends early.
-	// Write would not notice if Galera silently ended the transaction before the write. Races on a
-	// real cluster have shown such an end in GuardAll, but never in Write.
+	// No statement follows the write, so Write skips the transaction check. If Galera silently
+	// ended the transaction during the token check, the write would commit unfenced. Races on a
+	// real cluster have never shown that for Write.
 	unchecked := *s.Fence
 	unchecked.checkTx = false
 	return unchecked.Guard(ctx, scope, token, func(tx *sql.Tx) error {
