@@ -35,7 +35,7 @@ func (s Store) Write(ctx context.Context, scope, key, value string, token fence.
 	}
 	// No statement follows the write, so Write skips the transaction check. If Galera silently
 	// ended the transaction during the token check, the write would commit unfenced. Races on a
-	// real cluster have never shown that for Write.
+	// real cluster have never produced an unfenced write here.
 	unchecked := *s.Fence
 	unchecked.checkTx = false
 	return unchecked.Guard(ctx, scope, token, func(tx *sql.Tx) error {
