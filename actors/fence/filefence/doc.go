@@ -20,6 +20,6 @@
 // is safe: older tokens are rejected, and the holder or its successor can publish again.
 //
 // Network and FUSE file systems do not guarantee the necessary behavior of flock, rename and fsync.
-// They are detected and refused on Linux, macOS and FreeBSD. Everything below the root must be on
-// one file system, and all publishers of a path must use the same root.
+// Known types are refused on Linux, macOS and FreeBSD. Everything below the root must be on one
+// file system, and all publishers of a path must use the same root.
 package filefence
