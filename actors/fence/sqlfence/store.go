@@ -33,15 +33,17 @@ func (s Store) Write(ctx context.Context, scope, key, value string, token fence.
 	if err := fence.ValidateName(key); err != nil {
 		return err
 	}
-	// No statement follows the write, so Write skips the transaction check. If Galera silently
-	// ended the transaction during the token check, the write would commit unfenced. Races on a
-	// real cluster have never produced an unfenced write here.
-	unchecked := *s.Fence
-	unchecked.checkTx = false
-	return unchecked.Guard(ctx, scope, token, func(tx *sql.Tx) error {
-		_, err := tx.ExecContext(ctx, s.sql.putValue, []byte(scope), []byte(key), []byte(value))
-		return err
-	})
+	// No statement follows the write, so Write needs no savepoint. If Galera silently ended the
+	// transaction during the token check, the write would commit unfenced. Races on a real cluster
+	// have never produced an unfenced write here.
+	put := func(tx *sql.Tx) error {
+		if _, err := tx.ExecContext(ctx, s.sql.putValue, []byte(scope), []byte(key), []byte(value)); err != nil {
+			return s.rollback(ctx, tx, "write value", err)
+		}
+		return nil
+	}
+	tokens := map[string]fence.Token{scope: token}
+	return s.withScopes(ctx, tokens, func() error { return s.transact(ctx, tokens, put) })
 }
 
 // Read implements [fence.Store].

@@ -59,7 +59,7 @@ func (h *harness) runIgnoringErrors(statements ...string) callback {
 	}
 }
 
-func TestTransactionCheckDetectsEndedTransaction(t *testing.T) {
+func TestGuardDetectsEndedTransaction(t *testing.T) {
 	forEach(t, allBackends, func(h *harness) {
 		cases := [][]string{{"COMMIT"}, {"ROLLBACK"}, {"COMMIT", "BEGIN"}, {"ROLLBACK", "BEGIN", "SAVEPOINT other"}}
 		switch h.dialect {
@@ -77,17 +77,17 @@ func TestTransactionCheckDetectsEndedTransaction(t *testing.T) {
 			h.check(err) // the pool is still usable
 			h.wantRow("1", "next")
 		}
-	}, sqlfence.TransactionCheck())
+	})
 }
 
-func TestTransactionCheckAllowsSavepoints(t *testing.T) {
+func TestGuardAllowsSavepoints(t *testing.T) {
 	forEach(t, allBackends, func(h *harness) {
 		err := h.guard(71, h.runIgnoringErrors(
 			"SAVEPOINT own", "DELETE FROM "+h.table, "ROLLBACK TO SAVEPOINT own", "RELEASE SAVEPOINT own"))
 		h.check(err)
 		h.wantRow("1", "before")
 		h.wantRow("2", "after")
-	}, sqlfence.TransactionCheck())
+	})
 }
 
 // A full disk ends SQLite's transaction, so the next statement commits by itself.
@@ -104,11 +104,12 @@ func TestFullSQLiteEndsTransaction(t *testing.T) {
 	h.wantRow("2", "unfenced")
 }
 
-// After a failed statement, PostgreSQL turns the COMMIT into a rollback.
+// After a failed statement, PostgreSQL can only roll back.
 func TestIgnoredErrorFailsCommit(t *testing.T) {
 	h := newHarness(t, postgres)
-	if err := h.guard(71, h.runIgnoringErrors("not SQL")); err == nil {
-		t.Error("Guard succeeded")
+	err := h.guard(71, h.runIgnoringErrors("not SQL"))
+	if err == nil || errors.Is(err, sqlfence.ErrTxEnded) {
+		t.Errorf("got %v, want an error other than ErrTxEnded", err)
 	}
 	h.wantRow("1", "")
 }

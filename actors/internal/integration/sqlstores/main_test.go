@@ -80,7 +80,8 @@ var (
 		dsn:     sqltest.PostgresDSN,
 		levels:  []sql.IsolationLevel{sql.LevelRepeatableRead, sql.LevelSerializable},
 	}
-	mariadb = backend{
+	postgresPQ = backend{"PostgreSQL-pq", sqlfence.PostgreSQL, "postgres", postgres.server, sqltest.PostgresDSN, nil}
+	mariadb    = backend{
 		name:    "MariaDB",
 		dialect: sqlfence.MySQL,
 		driver:  "mysql",
@@ -98,13 +99,13 @@ var (
 	}
 	sqlite = backend{name: "SQLite", dialect: sqlfence.SQLite, driver: "sqlite", dsn: sqliteDSN("WAL")}
 
-	mysqlBackends  = []backend{mariadb, mysql}
-	serverBackends = []backend{postgres, mariadb, mysql}
-	mainBackends   = []backend{postgres, mariadb, mysql, sqlite}
+	postgresBackends = []backend{postgres, postgresPQ}
+	mysqlBackends    = []backend{mariadb, mysql}
+	serverBackends   = []backend{postgres, mariadb, mysql}
+	mainBackends     = []backend{postgres, mariadb, mysql, sqlite}
 	// allBackends adds drivers with other error types, and SQLite with a rollback journal.
 	allBackends = []backend{
-		postgres, mariadb, mysql, sqlite,
-		{"PostgreSQL-pq", sqlfence.PostgreSQL, "postgres", postgres.server, sqltest.PostgresDSN, nil},
+		postgres, mariadb, mysql, sqlite, postgresPQ,
 		{"SQLite-ncruces", sqlfence.SQLite, "sqlite3", nil, sqliteDSN("WAL"), nil},
 		{"SQLite-journal", sqlfence.SQLite, "sqlite", nil, sqliteDSN("DELETE"), nil},
 	}
