@@ -128,16 +128,6 @@ func TestGuidesQuoteNoBareRuleNumbers(t *testing.T) {
 	}
 }
 
-func TestDeploymentsUseTheTokenFloorAuto(t *testing.T) {
-	flag := regexp.MustCompile(`(--token-floor|LKACTOR_TOKEN_FLOOR)\W+auto`)
-	names := []string{"Containerfile", "cluster/cluster.yaml", "lkactor.service", "restore.yaml", "single/server.yaml"}
-	for _, name := range names {
-		if !flag.MatchString(read(t, "docs/deploy/"+name)) {
-			t.Errorf("%s does not set --token-floor auto", name)
-		}
-	}
-}
-
 // These variables are unset in a job with several locks, and a recipe must then fail.
 func TestRecipesRequireTheVariablesOfTheirLease(t *testing.T) {
 	expansion := regexp.MustCompile(`\$\{?LKACTOR_(TOKEN|SCOPE|SLOT)\b(:\?)?`)

@@ -15,6 +15,9 @@ var (
 	ErrCorrupt = store.ErrCorrupt
 	// ErrInUse means that another Journal, in any process, has the directory open.
 	ErrInUse = store.ErrInUse
+	// ErrMoved means that the directory was moved or deleted while it was open. Don't restart
+	// automatically after it, because the same path now leads to an empty or different state.
+	ErrMoved = store.ErrMoved
 )
 
 // errEmptyAndAlone rejects a new cluster of one, which looks the same as a member that has lost its

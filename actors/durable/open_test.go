@@ -1,6 +1,7 @@
 package durable
 
 import (
+	"errors"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -240,6 +241,21 @@ func TestHistoryDoesNotRecreateMovedDirectory(t *testing.T) {
 		wantError(t, m.awaitFailure(), "was moved")
 		_, err = os.Stat(dir)
 		equal(t, "the directory is absent", os.IsNotExist(err), true)
+	})
+}
+
+func TestFailureAfterAMoveMatchesErrMoved(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		dir := filepath.Join(tempDir(t), "locks")
+		m := start(t, dir, Config{})
+		m.acquire("L")
+		synctest.Wait()
+		must(t, os.Rename(dir, dir+".old"))
+		m.parts.fail(os.ErrNotExist) // as when a snapshot was being written
+		err := m.awaitFailure()
+		equal(t, "matches ErrMoved", errors.Is(err, ErrMoved), true)
+		equal(t, "matches the cause", errors.Is(err, os.ErrNotExist), true)
 	})
 }
 

@@ -31,7 +31,8 @@ type Env struct {
 	// test's output.
 	System *actor.ActorSystem
 
-	// Client reaches an in-memory engine whose tokens start at 1. The test must not close it.
+	// Client reaches an in-memory engine whose tokens start at 1, and which allows [client.Once].
+	// The test must not close it.
 	Client *client.Client
 
 	network *network
@@ -49,7 +50,7 @@ func Run(t *testing.T, test func(t *testing.T, env *Env)) {
 		log := slog.New(handler)
 		newLogger := func(*actor.ActorSystem) *slog.Logger { return log }
 		system := actor.NewActorSystem(actor.WithLoggerFactory(newLogger))
-		engine, err := actors.Start(system, actors.Config{})
+		engine, err := actors.Start(system, actors.Config{TokenFloor: actors.NoTokenFloor, ForgetOnce: true})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -29,7 +29,7 @@ spec:
   containers:
     - name: restore
       image: lkactor
-      args: [restore, /backup/file, --id=lkactor-0, --data=/data/locks, --token-floor=auto]
+      args: [restore, /backup/file, --id=lkactor-0, --data=/data/locks]
       securityContext:
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true

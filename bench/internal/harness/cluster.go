@@ -54,6 +54,7 @@ type Cluster struct {
 }
 
 // NewCluster prepares a cluster without starting it. The flags are passed to "lkactor serve".
+// Unless they set a token floor, tokens start at 1, as the models and workloads expect.
 func NewCluster(binary string, size int, flags ...string) (*Cluster, error) {
 	dir, err := os.MkdirTemp("", "cluster-")
 	if err != nil {
@@ -71,7 +72,8 @@ func NewCluster(binary string, size int, flags ...string) (*Cluster, error) {
 			Peer:     host + ":17412",
 		}
 		m.Log = m.Data + ".log"
-		m.Args = append([]string{binary, "serve", "--id", name, "--data", m.Data, "--listen", m.Endpoint}, flags...)
+		m.Args = []string{binary, "serve", "--id", name, "--data", m.Data, "--listen", m.Endpoint, "--token-floor", "0"}
+		m.Args = append(m.Args, flags...)
 		c.Members = append(c.Members, m)
 		peers = append(peers, name+"="+m.Peer)
 	}

@@ -19,7 +19,7 @@ const etlSession = "6b84ef14-addb-44fa-9636-c7c3fb803e64"
 // newShellWithFiles starts a parallel test in a directory with a copy of the files of 0.1.
 func newShellWithFiles(t *testing.T) *shell {
 	t.Parallel()
-	sh := newShell(t)
+	sh := newDefaultShell(t)
 	files := os.DirFS("testdata/v0.1")
 	check(t, os.CopyFS(sh.dir, files))
 	return sh
@@ -75,6 +75,15 @@ $`)
 	sh.run("lkactor revoke --force --session "+etlSession, 0, "Ended session etl@")
 	sh.run("lkactor locks", 0, `\nexports +held +exclusive +report +worker-1 +103 .* (1d0h|23h59m)`)
 	sh.run("lkactor locks reports", 0, `\nreports +held +exclusive +report +worker-1 +101 `)
+}
+
+// The default floor must not apply to state that has issued tokens without any floor.
+func TestV01DataDirectoryWithoutAFloorKeepsItsTokens(t *testing.T) {
+	sh := newShellWithFiles(t)
+	sh.run("tar -xzf no-floor.tar.gz --no-same-owner", 0, "")
+	sh.serve("--data no-floor")
+	sh.run("lkactor run --lock exports -- printenv LKACTOR_TOKEN", 0, "^3\n")
+	sh.run("lkactor run --lock new -- printenv LKACTOR_TOKEN", 0, "^1\n")
 }
 
 func TestV01Backup(t *testing.T) {

@@ -70,7 +70,7 @@ func TestIncidentGuideRecipes(t *testing.T) {
 	runBlocks(sh, blocks)
 
 	// A server's directory also has compressed files and other ones.
-	sh.serve("--data live --history-file-size 1KiB")
+	sh.serve("--data live --history-file-size 1KiB --token-floor 0")
 	sh.run("lkactor acquire --lock db --name upgrade --ttl 1h; lkactor revoke db --force --token 1", 0, "")
 	sh.await("lkactor run --lock other -- true; ls live/history", `\.zst\n`)
 	sh.await("cd live; "+blocks[0].script, `^\S+ db upgrade CAUSE_REVOKED\n$`)

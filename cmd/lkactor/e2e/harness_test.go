@@ -104,7 +104,15 @@ type shell struct {
 	env     []string
 }
 
+// newShell returns a shell in which the tokens of a new server start at 1.
 func newShell(t *testing.T) *shell {
+	sh := newDefaultShell(t)
+	sh.env = append(sh.env, "LKACTOR_TOKEN_FLOOR=0")
+	return sh
+}
+
+// newDefaultShell returns a shell in which servers have the default token floor.
+func newDefaultShell(t *testing.T) *shell {
 	return &shell{t: t, program: "sh", dir: t.TempDir(), env: os.Environ()}
 }
 

@@ -223,7 +223,7 @@ func checkJobOutput(k *kubelet, job string, previous int64) int64 {
 // startControlPlane starts etcd, the API server, the controllers and DNS. The caller must have its
 // own network and mount namespaces.
 func startControlPlane(t *testing.T) *kubelet {
-	k := &kubelet{shell: newShell(t), pods: map[string]*pod{}}
+	k := &kubelet{shell: newDefaultShell(t), pods: map[string]*pod{}}
 	k.program = "bash"
 	docs, err := filepath.Abs("../../../docs")
 	check(t, err)

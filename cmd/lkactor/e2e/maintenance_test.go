@@ -63,7 +63,7 @@ func TestClusterMaintenance(t *testing.T) {
 
 	c.run("lkactor run --lock last -- true", 0, "")
 	c.await("lkactor backup file", "bytes")
-	c.run(next+" restore file --data restored --token-floor 0", 78, "is below token")
+	c.run("unset LKACTOR_TOKEN_FLOOR; "+next+" restore file --data restored --token-floor 0", 78, "is below token")
 	c.run(next+" restore file --data restored --token-floor 1000000", 0, "above 1000000")
 	address := c.start(next + " serve --listen 127.0.0.1:0 --data restored").await(`serves locks on (\S+) `)
 	for _, lock := range []string{"last", "new"} {

@@ -102,7 +102,8 @@ func (s *scriptServer) kill() {
 }
 
 // cmdServe runs "lkactor serve" with the given flags in the background, and sets $LKACTOR_SERVER to
-// its address. It first kills the script's previous server.
+// its address. It first kills the script's previous server. Tokens start at 1, unless the flags
+// set a floor.
 func cmdServe(ts *testscript.TestScript, neg bool, args []string) {
 	checkUsage(ts, !neg, "serve [FLAG...]")
 	server := ts.Value(serverKey{}).(*scriptServer)
@@ -111,7 +112,7 @@ func cmdServe(ts *testscript.TestScript, neg bool, args []string) {
 	var log strings.Builder
 	cmd := exec.Command("lkactor", append([]string{"serve", "--listen", "127.0.0.1:0"}, args...)...)
 	cmd.Dir = ts.MkAbs(".")
-	cmd.Env = []string{}
+	cmd.Env = []string{"LKACTOR_TOKEN_FLOOR=0"}
 	cmd.Stderr = &log
 	stdout, err := cmd.StdoutPipe()
 	ts.Check(err)

@@ -88,7 +88,7 @@ def _unset_variables(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture
 def lkactor_server(monkeypatch: pytest.MonkeyPatch) -> Iterator[Server]:
-    """Run "lkactor serve --memory" during one test.
+    """Run "lkactor serve --memory" during one test. Its tokens start at 1.
 
     Every Client of this process uses that server, even one that was created earlier or with another
     address. So do those of the processes that multiprocessing starts during the test. Other child
@@ -104,7 +104,7 @@ def lkactor_server(monkeypatch: pytest.MonkeyPatch) -> Iterator[Server]:
         )
     _unset_variables(monkeypatch)
 
-    command = [program, "serve", "--memory", "--listen", "127.0.0.1:0", "--log-level", "error"]
+    command = [program, "serve", "--memory", "--listen", "127.0.0.1:0", "--log-level=error", "--token-floor=0"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, encoding="utf-8") as process:
         try:
             assert process.stdout

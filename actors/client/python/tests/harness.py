@@ -76,7 +76,7 @@ class Server(Process):
     def __init__(self, port, *flags):
         self.port = port
         self.address = f"127.0.0.1:{port}"
-        super().__init__(["lkactor", "serve", "--log-level=error", "--listen", self.address, *flags])
+        super().__init__(["lkactor", "serve", "--log-level=error", "--token-floor=0", "--listen", self.address, *flags])
 
     def listening(self):
         assert self.poll() is None, "the server exited"

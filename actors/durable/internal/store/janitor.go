@@ -91,9 +91,9 @@ func (j *janitor) checkNotMoved() error {
 func (j *janitor) checkSameFile(path string, opened fs.FileInfo) error {
 	named, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) || (err == nil && !os.SameFile(named, opened)) {
-		return fmt.Errorf("%s was moved or deleted while it was in use; put it back only if it has stayed on its "+
-			"file system and no server has served in its place, and otherwise replace this member or restore "+
-			"a backup, because a single server repeats tokens if it starts on an old or empty directory", j.dir)
+		return fmt.Errorf("%s was %w; put it back only if it has stayed on its file system and no server has served "+
+			"in its place, and otherwise replace this member or restore a backup, because a single server repeats "+
+			"tokens if it starts on an old directory, and forgets its locks on an empty one", j.dir, ErrMoved)
 	}
 	return err
 }

@@ -42,7 +42,7 @@ func startServer(t *testing.T, journal actors.Journal, config server.Config) *co
 	quiet := slog.New(slog.DiscardHandler)
 	newLogger := func(*actor.ActorSystem) *slog.Logger { return quiet }
 	system := actor.NewActorSystem(actor.WithLoggerFactory(newLogger))
-	engine, err := actors.Start(system, actors.Config{Journal: journal, Inline: true})
+	engine, err := actors.Start(system, actors.Config{Journal: journal, Inline: true, TokenFloor: actors.NoTokenFloor})
 	must(t, err)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)

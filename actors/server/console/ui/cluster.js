@@ -23,7 +23,7 @@ export function clusterCard(cluster) {
     return card(
       "Cluster",
       badge("neutral", "In memory"),
-      note("This is a single server without a journal. A restart ends all sessions and resets the tokens."),
+      note("This is a single server without a journal. A restart ends all sessions and forgets which jobs have run."),
     );
   }
   const { tone, text } = clusterHealth(cluster);

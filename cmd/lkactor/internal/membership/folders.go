@@ -261,8 +261,7 @@ func (s *setup) memberEnvironment(m member, old string) []byte {
 		lines = append(lines,
 			"LKACTOR_TLS_CERT=server.pem",
 			"LKACTOR_TLS_KEY=server.key",
-			"LKACTOR_AUTH_FILE="+authFile,
-			"LKACTOR_TOKEN_FLOOR=auto")
+			"LKACTOR_AUTH_FILE="+authFile)
 	}
 	for line := range strings.Lines(old) {
 		if !listVariable().MatchString(line) {

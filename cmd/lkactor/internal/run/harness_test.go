@@ -69,7 +69,7 @@ func inBubble(t *testing.T, test func(*testing.T, *harness)) {
 	setEnv(t, "")
 	synctest.Test(t, func(t *testing.T) {
 		system := cli.NewActorSystem()
-		engine, err := actors.Start(system, actors.Config{})
+		engine, err := actors.Start(system, actors.Config{ForgetOnce: true})
 		check(t, err)
 		t.Cleanup(func() {
 			check(t, engine.Stop(context.Background()))

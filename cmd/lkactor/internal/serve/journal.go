@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/certs"
 	"github.com/leasekeeper/lkactor/actors/durable"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
@@ -23,13 +24,22 @@ type journalFlags struct {
 
 func (j *journalFlags) addFlags(f *pflag.FlagSet) {
 	j.AddFlags(f)
+	j.tokenFloor = cli.TokenFloor(actors.AutoTokenFloor)
 	f.Var(&j.tokenFloor, "token-floor",
-		"issue only tokens above `N`; with auto, new\nstate starts above the time in microseconds")
+		"issue only tokens above `N`; with auto, new\nstate starts above the time in microseconds,\nand with 0, at token 1")
 	f.StringToStringVar(&j.members, "cluster", nil, "`LIST` of all members, including this one:\na=HOST:PORT,b=...")
 	f.StringVar(&j.join, "join", "", "advertise `HOST:PORT` to members and wait for\n'lkactor cluster add'")
 	f.StringVar(&j.ca, "cluster-ca", "", "CA `FILE` that signs only member certificates")
 	f.StringVar(&j.cert, "cluster-cert", "", "certificate `FILE` of this member")
 	f.StringVar(&j.key, "cluster-key", "", "private key `FILE` for --cluster-cert")
+}
+
+// engineFloor returns --token-floor as a value for [actors.Config], where zero means the default.
+func (j *journalFlags) engineFloor() actors.Token {
+	if j.tokenFloor == 0 {
+		return actors.NoTokenFloor
+	}
+	return actors.Token(j.tokenFloor)
 }
 
 func (j *journalFlags) clustered() bool { return j.members != nil || j.join != "" }
