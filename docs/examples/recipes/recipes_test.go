@@ -32,20 +32,24 @@ func wantError(t *testing.T, got, want error) {
 	}
 }
 
-// newClient returns a client of a new in-memory engine.
-func newClient(t *testing.T) *client.Client {
+// newEngine starts an in-memory engine whose tokens start at 1.
+func newEngine(t *testing.T) *actors.Engine {
 	system := actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger {
 		return slog.New(slog.DiscardHandler)
 	}))
-	engine, err := actors.Start(system, actors.Config{})
+	engine, err := actors.Start(system, actors.Config{ForgetOnce: true, TokenFloor: actors.NoTokenFloor})
 	check(t, err)
-	c := engine.Client()
 	t.Cleanup(func() {
-		closeErr := c.Close()
-		stopErr := engine.Stop(context.Background())
-		check(t, errors.Join(closeErr, stopErr))
+		check(t, engine.Stop(context.Background()))
 		system.Shutdown()
 	})
+	return engine
+}
+
+// newClient returns a client of a new engine.
+func newClient(t *testing.T) *client.Client {
+	c := newEngine(t).Client()
+	t.Cleanup(func() { check(t, c.Close()) })
 	return c
 }
 
