@@ -1,158 +1,170 @@
 package job
 
 import (
+	"context"
+	"errors"
+	"path"
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
 
 	"github.com/asynkron/protoactor-go/actor"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/internal/nilerror"
 )
 
 // A member makes one actor keep the contract of its [tree]. It lasts across the actor's restarts.
 type member struct {
 	tree     *tree
-	parent   *member // for a routee, the actor that spawned the router
-	self     *actor.PID
-	invoker  actor.MessageInvoker // passes a message through the actor's middleware to receive
-	stopping atomic.Bool          // the next actor with the same ID may read it, in a continuation
-	// finishing counts the children that are stopping, which leave the registry before Stopped.
-	finishing atomic.Int32
+	siblings *sync.WaitGroup // the parent's live, or for a routee that of the router's parent
+	live     sync.WaitGroup  // the children that have not finished Stopped
+	stopping atomic.Bool     // the next actor with the same ID may read it, in a continuation
+	activity atomic.Int64    // odd while a handler is running
 
 	// Only the actor itself uses these, so none of the children is half built.
 	children     map[string]*actor.PID
-	hasStrays    bool // see beginStop
+	placeholder  *actor.PID // see postponeStop
+	hasSpawned   bool
 	refusesSpawn bool
-	failed       bool // the actor has panicked, and has not been resumed or restarted since
+	failed       bool // it has panicked since Stopping
 	stopped      bool
-
-	// A child's Terminated overtakes its last messages, and ends a stopping actor before it has
-	// handled them. From Stopping on, its descendants therefore put their messages here.
-	mu         sync.Mutex
-	collecting bool
-	reports    []*actor.MessageEnvelope
 }
 
-// reportsWaiting takes the place of a report in a member's mailbox.
-type reportsWaiting struct{ member *member }
+// adopt returns a copy of props whose actor is a member of t, and so are its descendants.
+func (t *tree) adopt(props *actor.Props, siblings *sync.WaitGroup) *actor.Props {
+	var members sync.Map // by *actor.PID, because a router's routees share their props
+	memberAt := func(self *actor.PID) *member {
+		m, _ := members.LoadOrStore(self, &member{tree: t, siblings: siblings, children: map[string]*actor.PID{}})
+		return m.(*member)
+	}
+	decorate := func(next actor.ContextDecoratorFunc) actor.ContextDecoratorFunc {
+		return func(ctx actor.Context) actor.Context {
+			return next(newMemberContext(ctx, memberAt(ctx.Self()), ctx.ReenterAfter))
+		}
+	}
+	spawn := func(next actor.SpawnFunc) actor.SpawnFunc {
+		return func(s *actor.ActorSystem, id string, child *actor.Props, ctx actor.SpawnerContext) (*actor.PID, error) {
+			m := memberAt(ctx.Self())
+			if path.Base(id) == placeholderName {
+				return next(s, id, child, ctx)
+			}
+			if m.refusesSpawn {
+				return nil, errLateSpawn
+			}
+			pid, err := next(s, id, t.adopt(child, &m.live), ctx)
+			if err == nil {
+				m.children[pid.Id] = pid
+				m.hasSpawned = true
+			}
+			return pid, err
+		}
+	}
+	count := actor.WithOnInit(func(actor.Context) { siblings.Add(1) })
+	return props.Clone(count, actor.WithContextDecorator(decorate), actor.WithSpawnMiddleware(spawn))
+}
 
 // receive passes a message on to ctx, if the contract allows it.
 func (m *member) receive(ctx actor.Context, envelope *actor.MessageEnvelope) {
-	if m.stopped || !m.tree.enter() {
+	if m.stopped {
 		return
 	}
-	defer m.tree.running.Done()
+	m.activity.Add(1)
+	defer m.activity.Add(1)
 
-	deliver := func() { ctx.Receive(envelope) }
 	switch msg := envelope.Message.(type) {
 	case *actor.Stopping:
 		if !m.stopping.Swap(true) {
-			m.beginStop(ctx.ActorSystem(), deliver)
+			m.beginStop(ctx, envelope)
 		}
 	case *actor.Terminated:
-		m.handleReports()
-		if _, isStray := ctx.ActorSystem().ProcessRegistry.GetLocal(msg.Who.GetId()); !isStray {
+		if _, exists := ctx.ActorSystem().ProcessRegistry.GetLocal(msg.Who.GetId()); !exists {
 			delete(m.children, msg.Who.GetId())
 		}
-		m.call(deliver)
-	case reportsWaiting:
-		if msg.member.self == ctx.Self() { // not a namesake; an actor of a nested job has two members
-			msg.member.handleReports()
+		if m.placeholder == nil || msg.Who != m.placeholder {
+			m.deliver(ctx, envelope)
 		}
 	default:
 		if m.stopping.Load() {
-			m.receiveWhileStopping(ctx, msg, deliver)
+			m.receiveWhileStopping(ctx, envelope)
 		} else {
-			m.failed = false
-			m.call(deliver)
+			ctx.Receive(envelope) // a panic is for the actor's supervisor
 		}
 	}
 }
 
-func (m *member) beginStop(system *actor.ActorSystem, deliver func()) {
-	if m.self.Id == m.tree.root {
+func (m *member) beginStop(ctx actor.Context, stopping *actor.MessageEnvelope) {
+	if ctx.Self().Id == m.tree.root {
 		m.tree.onStopping()
 	}
-	m.parent.finishing.Add(1)
-	m.setCollecting(true)
-	m.call(deliver)
-
-	// Proto.Actor neither stops nor awaits the strays: a router's routees, and a child that has reused
-	// a name before its predecessor's Terminated arrived. Stopping a router blocks, hence goroutines.
+	m.deliver(ctx, stopping)
 	m.refusesSpawn = true
+	if !m.hasSpawned {
+		return
+	}
+
+	// Proto.Actor would neither stop nor await a router's routees, or a child that has reused a name
+	// before its predecessor's Terminated arrived. Stopping a router blocks, hence the goroutines.
 	for id, pid := range m.children {
-		if process, ok := system.ProcessRegistry.GetLocal(id); ok {
-			m.tree.running.Go(func() { process.Stop(pid) })
+		if process, ok := ctx.ActorSystem().ProcessRegistry.GetLocal(id); ok {
+			m.live.Go(func() { process.Stop(pid) })
 		}
+	}
+	m.placeholder = postponeStop(ctx, m.live.Wait, m.patience())
+}
+
+// patience returns a function that reports whether to wait another probeTimeout for the actor to
+// handle its mailbox. A backlog must not keep it working without its locks, or long after a stop.
+func (m *member) patience() func() bool {
+	seen, left := int64(-1), stopGrace
+	return func() bool {
+		before := seen
+		seen = m.activity.Load()
+		suspended := seen == before && seen%2 == 0 // as after a panic, until the supervisor decides
+		cause := nilerror.Replace(context.Cause(m.tree.ctx))
+		if cause != nil {
+			left -= probeTimeout
+		}
+		return !suspended && left > 0 && !errors.Is(cause, client.ErrLeaseLost) && m.tree.failure.Load() == nil
 	}
 }
 
-func (m *member) receiveWhileStopping(ctx actor.Context, msg any, deliver func()) {
-	switch msg.(type) {
+func (m *member) receiveWhileStopping(ctx actor.Context, envelope *actor.MessageEnvelope) {
+	switch envelope.Message.(type) {
 	case *actor.Restarting:
 		ctx.Stop(ctx.Self()) // a supervisor's restart has crossed the stop, and would revive the actor
 	case *actor.Started:
-		m.parent.finishing.Add(-1)
-		m.stopped = true // the restart was faster, and its new actor must not begin
+		m.tree.fail(&PanicError{Value: "an actor was restarted before it had finished stopping"})
+		m.finish()
 	case *actor.Stopped:
-		defer m.parent.finishing.Add(-1)
-		if m.hasStrays {
-			await(func() bool {
-				m.handleReports()
-				return len(descendants(ctx.ActorSystem(), m.self.Id)) == 0 && m.finishing.Load() == 0
-			})
-		}
-		m.setCollecting(false)
-		m.handleReports()
-		m.call(deliver)
-		m.stopped = true
+		m.deliver(ctx, envelope)
+		m.finish()
 	default:
-		if !m.failed {
-			m.call(deliver)
+		if envelope.Message == probe {
+			ctx.Send(envelope.Sender, &actor.Touched{Who: ctx.Self()})
+		} else if !m.failed {
+			m.deliver(ctx, envelope)
 		}
 	}
 }
 
-// call runs a handler. Until Stopping, a panic is for the actor's supervisor. Afterwards it fails
-// the task instead, because Proto.Actor would never finish stopping the actor.
-func (m *member) call(handler func()) {
-	failedBefore := m.failed
-	m.failed = true
+func (m *member) finish() {
+	m.stopped = true
+	m.siblings.Done()
+}
+
+// deliver calls the actor. From Stopping on, a panic fails the task, because Proto.Actor would never
+// finish stopping the actor.
+func (m *member) deliver(ctx actor.Context, envelope *actor.MessageEnvelope) {
 	if m.stopping.Load() {
 		defer func() {
 			if value := recover(); value == errLateSpawn {
-				m.failed = failedBefore
 				m.tree.refusedSpawn.Store(true)
 			} else if value != nil {
+				m.failed = true
 				m.tree.fail(&PanicError{Value: value, Stack: debug.Stack()})
 			}
 		}()
 	}
-	handler()
-	m.failed = failedBefore
-}
-
-func (m *member) setCollecting(collecting bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.collecting = collecting
-}
-
-// collect reports whether it has added the envelope to the reports.
-func (m *member) collect(envelope *actor.MessageEnvelope) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.collecting {
-		m.reports = append(m.reports, envelope)
-	}
-	return m.collecting
-}
-
-func (m *member) handleReports() {
-	m.mu.Lock()
-	reports := m.reports
-	m.reports = nil
-	m.mu.Unlock()
-	for _, report := range reports {
-		m.invoker.InvokeUserMessage(report)
-	}
+	ctx.Receive(envelope)
 }

@@ -3,6 +3,7 @@ package job_test
 import (
 	"context"
 	"errors"
+	"io"
 	"testing"
 	"time"
 
@@ -152,5 +153,31 @@ func TestPanicWithAMinHoldDoesNotLookSkipped(t *testing.T) {
 		err := p.result()
 		wantPanic(t, err)
 		wantEqual(t, "matches ErrLocked", errors.Is(err, client.ErrLocked), false)
+	})
+}
+
+func TestSiblingRestartDoesNotRepeatWorkThatHasFailed(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		runs := 0
+		slow := func(next actor.ReceiverFunc) actor.ReceiverFunc {
+			return func(ctx actor.ReceiverContext, e *actor.MessageEnvelope) {
+				next(ctx, e)
+				if _, ok := e.Message.(*actor.Started); ok {
+					time.Sleep(5 * time.Second)
+				}
+			}
+		}
+		p := h.newParent(actor.WithSupervisor(actor.NewAllForOneStrategy(3, time.Hour, always(actor.RestartDirective))))
+		p.send(func(ctx actor.Context) {
+			ctx.Spawn(job.Props(h.Client, job.Task{Name: "b", Func: func(context.Context, *client.Group) error {
+				if runs++; runs == 1 {
+					return io.EOF
+				}
+				return nil
+			}}, actor.WithReceiverMiddleware(slow)))
+		})
+		p.run(panicsOnce(new(int)))
+		wantError(t, p.results(2)["b"].Err, io.EOF)
+		wantEqual(t, "runs", runs, 1)
 	})
 }

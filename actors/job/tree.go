@@ -23,7 +23,7 @@ var errLateSpawn = errors.New("an actor of the task spawned a child after it had
 // locks must not pass on while any of them is running, so a [member] holds each to this contract:
 //
 //   - It stops all its children once it has handled Stopping, and spawns no more.
-//   - It handles what its descendants send it from Stopping on, and receives Stopped after them.
+//   - It receives Stopped only after its children have, and after their last messages.
 //   - It finishes stopping even if it panics. The panic fails the task.
 //   - It receives nothing after Stopped.
 //
@@ -46,11 +46,7 @@ type tree struct {
 
 	failure      atomic.Pointer[PanicError] // the first one
 	refusedSpawn atomic.Bool                // errLateSpawn has cut a handler short
-
-	mu     sync.Mutex
-	closed bool
-	// running counts the handlers, because an actor leaves the registry before it handles Stopped.
-	running sync.WaitGroup
+	live         sync.WaitGroup             // the root, or its routees, until they have finished Stopped
 }
 
 // spawn spawns the root as a child of job, and reports whether it did.
@@ -91,33 +87,18 @@ func (t *tree) fail(p *PanicError) {
 	t.worker.cancel()
 }
 
-// enter reports whether a handler may run. If so, the caller must call running.Done afterwards.
-func (t *tree) enter() bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if !t.closed {
-		t.running.Add(1)
-	}
-	return !t.closed
-}
-
 // close waits until no actor is running. The root must have been reported as terminated.
 func (t *tree) close() {
 	t.disarm()
-	await(func() bool { return len(descendants(t.worker.system, t.root)) == 0 })
-	t.worker.system.ProcessRegistry.Remove(t.pid) // in case it is stuck
-	t.mu.Lock()
-	t.closed = true
-	t.mu.Unlock()
-	t.running.Wait()
-}
-
-// await polls until done returns true. The pause doubles up to 100 ms, and then grows to a second.
-func await(done func() bool) {
-	for began := time.Now(); !done(); {
-		waited := time.Since(began)
-		time.Sleep(max(time.Millisecond, min(waited, 100*time.Millisecond), min(waited/4, time.Second)))
+	if !t.stuck {
+		t.live.Wait()
 	}
+	// What remains is a router's own actor, or one that has bypassed its member.
+	for pause := time.Millisecond; len(descendants(t.worker.system, t.root)) > 0; pause *= 2 {
+		pause = min(pause, time.Second)
+		time.Sleep(pause)
+	}
+	t.worker.system.ProcessRegistry.Remove(t.pid) // in case it is stuck
 }
 
 // descendants returns the IDs below an actor. It examines all processes of the system, because only
