@@ -74,7 +74,6 @@ spec:
             - --id=$(POD_NAME)
             # A subdirectory, because the volume's root may contain lost+found and the like.
             - --data=/data/locks
-            # If all volumes are lost, the new cluster's tokens still exceed the old ones.
             - --listen=:7411
             - --tls-cert=/etc/lkactor/members/$(POD_NAME)-server.pem
             - --tls-key=/etc/lkactor/members/$(POD_NAME)-server.key

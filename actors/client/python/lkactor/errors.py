@@ -143,4 +143,4 @@ class UnavailableError(Error):
 
 
 class OutcomeUnknownError(Error):
-    """A write, a delete or the commit of fenced may have taken effect, or may still do so (N12)."""
+    """A write, a delete or a fenced block may have taken effect, or may still do so (N12)."""
