@@ -79,7 +79,7 @@ func runTrial(t *testing.T, e ending) *trial {
 	silent := func(*actor.ActorSystem) *slog.Logger { return slog.New(slog.DiscardHandler) }
 	tr.system = actor.NewActorSystem(actor.WithLoggerFactory(silent))
 	var err error
-	tr.engine, err = actors.Start(tr.system, actors.Config{})
+	tr.engine, err = actors.Start(tr.system, actors.Config{ForgetOnce: true})
 	check(t, err)
 	tr.client = client.New(tr)
 	tr.observer = admin.New(tr.engine.Client())
