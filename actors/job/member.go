@@ -7,6 +7,7 @@ import (
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
 
@@ -110,27 +111,54 @@ func (m *member) beginStop(ctx actor.Context, stopping *actor.MessageEnvelope) {
 			m.live.Go(func() { process.Stop(pid) })
 		}
 	}
-	m.placeholder = postponeStop(ctx, m.live.Wait, m.patience())
+	m.placeholder = postponeStop(ctx, m.live.Wait, m.patience(ctx))
 }
 
 // patience returns a function that reports whether to wait another probeTimeout for the actor to
 // handle its mailbox. A backlog must not keep it working without its locks, or long after a stop.
-func (m *member) patience() func() bool {
-	seen, left := int64(-1), stopGrace
+func (m *member) patience(ctx actor.Context) func() bool {
+	suspended := m.detectSuspension(ctx)
+	var deadline time.Time
 	return func() bool {
-		before := seen
-		seen = m.activity.Load()
-		suspended := seen == before && seen%2 == 0 // as after a panic, until the supervisor decides
 		cause := nilerror.Replace(context.Cause(m.tree.ctx))
-		if cause != nil {
-			left -= probeTimeout
+		if errors.Is(cause, client.ErrLeaseLost) || m.tree.failure.Load() != nil {
+			return false
 		}
-		return !suspended && left > 0 && !errors.Is(cause, client.ErrLeaseLost) && m.tree.failure.Load() == nil
+		if cause != nil && deadline.IsZero() {
+			deadline = time.Now().Add(stopGrace)
+		}
+		return (cause == nil || time.Now().Before(deadline)) && !suspended()
+	}
+}
+
+// detectSuspension returns a function, to be called before each probe, that reports whether the
+// actor's mailbox is suspended, as it is after a panic. Silence is no proof, because the actor may
+// be in slow middleware or waiting for a CPU. A suspended actor still answers Watch, so the proof is
+// two answers with no message handled in between.
+func (m *member) detectSuspension(ctx actor.Context) func() bool {
+	system, self := ctx.ActorSystem(), ctx.Self()
+	process, _ := system.ProcessRegistry.Get(self)
+	seen, answers := int64(-1), 0
+	return func() bool {
+		if activity := m.activity.Load(); activity != seen || activity%2 == 1 {
+			seen = activity
+			answers = 0
+			return false
+		}
+		if answers == 2 {
+			return true
+		}
+		answer := actor.NewFuture(system, probeTimeout)
+		process.SendSystemMessage(self, &actor.Watch{Watcher: answer.PID()})
+		if answer.Wait() == nil {
+			answers++
+		}
+		return false
 	}
 }
 
 func (m *member) receiveWhileStopping(ctx actor.Context, envelope *actor.MessageEnvelope) {
-	switch envelope.Message.(type) {
+	switch msg := envelope.Message.(type) {
 	case *actor.Restarting:
 		ctx.Stop(ctx.Self()) // a supervisor's restart has crossed the stop, and would revive the actor
 	case *actor.Started:
@@ -139,10 +167,10 @@ func (m *member) receiveWhileStopping(ctx actor.Context, envelope *actor.Message
 	case *actor.Stopped:
 		m.deliver(ctx, envelope)
 		m.finish()
+	case *probe:
+		msg.answer()
 	default:
-		if envelope.Message == probe {
-			ctx.Send(envelope.Sender, &actor.Touched{Who: ctx.Self()})
-		} else if !m.failed {
+		if !m.failed {
 			m.deliver(ctx, envelope)
 		}
 	}

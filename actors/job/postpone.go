@@ -1,6 +1,7 @@
 package job
 
 import (
+	"context"
 	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
@@ -11,10 +12,10 @@ const (
 	probeTimeout    = time.Second
 )
 
-// probe is answered once an actor has handled the messages before it.
-var probe any = new(actor.Touch)
+// A probe is a message whose recipient calls answer, to show that it has handled the earlier ones.
+type probe struct{ answer func() }
 
-// postponeStop keeps an actor that is stopping or restarting alive until ready has returned, and the
+// postponeStop keeps an actor from finishing a stop or a restart until ready has returned, and the
 // actor has handled the messages that were sent by then. Otherwise a child's Terminated would
 // overtake the child's last reports, and end the actor. patient is asked before each probeTimeout
 // of that wait.
@@ -31,12 +32,22 @@ func postponeStop(ctx actor.Context, ready func(), patient func() bool) *actor.P
 	process, _ := system.ProcessRegistry.Get(self)
 	go func() {
 		ready()
-		for answered := false; !answered && patient(); {
-			answer := actor.NewFuture(system, probeTimeout)
-			go process.SendUserMessage(self, &actor.MessageEnvelope{Message: probe, Sender: answer.PID()}) // it can block
-			answered = answer.Wait() == nil
-		}
+		awaitMailbox(process, self, patient)
 		process.SendSystemMessage(self, &actor.Terminated{Who: placeholder})
 	}()
 	return placeholder
+}
+
+// awaitMailbox waits until an actor has answered a probe, or patient returns false. It repeats the
+// probe, which a full mailbox can drop. A late answer counts, because a busy actor may give no other.
+func awaitMailbox(process actor.Process, pid *actor.PID, patient func() bool) {
+	answered, answer := context.WithCancel(context.Background())
+	defer answer()
+	for answered.Err() == nil && patient() {
+		go process.SendUserMessage(pid, &probe{answer}) // it can block
+		select {
+		case <-answered.Done():
+		case <-time.After(probeTimeout):
+		}
+	}
 }
