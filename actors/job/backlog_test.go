@@ -19,6 +19,7 @@ func TestSlowMiddlewareLosesNoReports(t *testing.T) {
 		for name, pause := range map[string]struct{ before, after time.Duration }{
 			"before": {before: delay},
 			"after":  {after: delay},
+			"both":   {before: delay, after: delay},
 		} {
 			t.Run(fmt.Sprint(delay, " ", name), func(t *testing.T) {
 				inBubble(t, func(t *testing.T, h *harness) {

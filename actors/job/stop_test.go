@@ -193,3 +193,91 @@ func TestStoppedTaskGetsTheResultOfItsNestedJob(t *testing.T) {
 		h.wantLock("M", "")
 	})
 }
+
+func TestActorThatPanicsOnStoppingHandlesNoReports(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		p.run(actorTask(actor.PropsFromFunc(func(ctx actor.Context) {
+			switch ctx.Message().(type) {
+			case *actor.Started:
+				ctx.Spawn(reportsOnStopping("commit"))
+				ctx.Spawn(actor.PropsFromFunc(on[*actor.Stopping](takeSeconds)))
+				ctx.Stop(ctx.Self())
+			case *actor.Stopping:
+				panic("bug")
+			case string:
+				t.Error("the actor went on after its panic")
+			}
+		})))
+		wantPanic(t, p.result())
+	})
+}
+
+func TestFailedFlushDropsTheParentsBacklog(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		handled := 0
+		p := h.newParent()
+		p.run(actorTask(actor.PropsFromFunc(func(ctx actor.Context) {
+			switch ctx.Message().(type) {
+			case *actor.Started:
+				ctx.Spawn(actor.PropsFromFunc(on[*actor.Stopping](func(actor.Context) { panic("bug") })))
+				ctx.Send(ctx.Self(), batch{"a", "b", "c"})
+				ctx.Stop(ctx.Self())
+			case string:
+				handled++
+				time.Sleep(time.Second)
+			}
+		})))
+		wantPanic(t, p.result())
+		if handled > 1 { // the first message can precede the panic
+			t.Errorf("the actor handled %d messages of its backlog", handled)
+		}
+	})
+}
+
+// An actor leaves the registry before it handles Stopped, so the job believes a stray Terminated.
+func TestEarlyTerminatedDoesNotReleaseTheLocks(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		p := h.newParent()
+		p.run(actorTask(actor.PropsFromFunc(func(ctx actor.Context) {
+			switch ctx.Message().(type) {
+			case *actor.Started:
+				ctx.Stop(ctx.Self())
+			case *actor.Stopped:
+				ctx.Send(ctx.Parent(), &actor.Terminated{Who: ctx.Self()})
+				takeSeconds(ctx)
+			}
+		})))
+		h.wantLock("L", "a")
+		check(t, p.result())
+	})
+}
+
+// The actor's last child terminates between a Restart and the renewed Stop, so it never gets Stopped.
+func TestRestartThatCutsAStopShortFailsTheTask(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		slowRestart := func(next actor.ReceiverFunc) actor.ReceiverFunc {
+			return func(ctx actor.ReceiverContext, e *actor.MessageEnvelope) {
+				if _, ok := e.Message.(*actor.Restarting); ok {
+					time.Sleep(time.Minute)
+				}
+				next(ctx, e)
+			}
+		}
+		task := actorTask(actor.PropsFromFunc(func(ctx actor.Context) {
+			switch ctx.Message().(type) {
+			case *actor.Started:
+				spawnIdle(ctx)
+			case *actor.Stopping:
+				process, _ := h.System.ProcessRegistry.Get(ctx.Self())
+				process.SendSystemMessage(ctx.Self(), &actor.Restart{})
+			}
+		}, actor.WithReceiverMiddleware(slowRestart)))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second) // stopping the job would send two Stops
+		defer cancel()
+		task.Context = ctx
+		p := h.newParent()
+		p.run(task)
+		wantEqual(t, "result", fmt.Sprint(p.result()), "panic: an actor was restarted before it had finished stopping")
+	})
+}
