@@ -35,17 +35,17 @@ type StaleTokenError struct {
 	Accepted Token // the highest token accepted in the scope
 }
 
-// lostStateRatio is how many times lower than the accepted token a token must be to suggest that
-// the lock service has started again at 1. A stalled job is usually only a few tokens behind. The
-// Python client uses the same ratio.
-const lostStateRatio = 10
+// otherServiceGap is the distance between two tokens that suggests two lock services. A new service
+// takes its tokens from the clock in microseconds, whereas a stalled job is usually only a few
+// tokens behind. The Python client uses the same distance.
+const otherServiceGap = 1_000_000
 
-// Error returns a message with the scope and both tokens. If they are far apart, it adds that the
-// lock service may have lost its state.
+// Error returns a message with the scope and both tokens. If they are far apart, it adds that
+// another lock service may have used the store.
 func (e *StaleTokenError) Error() string {
 	message := fmt.Sprintf("%v %d: the store has accepted token %d for %q", ErrStaleToken, e.Token, e.Accepted, e.Scope)
-	if e.Token <= e.Accepted/lostStateRatio {
-		message += "; if new jobs fail too, the lock service may have lost its state"
+	if e.Accepted-e.Token >= otherServiceGap {
+		message += "; if new jobs fail too, another lock service has used this store"
 	}
 	return message
 }

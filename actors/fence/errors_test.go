@@ -52,12 +52,11 @@ func TestStaleErrorMatchesTheClientsError(t *testing.T) {
 }
 
 func TestStaleErrorMessage(t *testing.T) {
-	const hint = "; if new jobs fail too, the lock service may have lost its state"
+	const hint = "; if new jobs fail too, another lock service has used this store"
 	for err, want := range map[StaleTokenError]string{
-		{"L", 1, 2}:       `stale token 1: the store has accepted token 2 for "L"`,
-		{"L", 1, 9}:       `stale token 1: the store has accepted token 9 for "L"`,
-		{"L", 1, 10}:      `stale token 1: the store has accepted token 10 for "L"` + hint,
-		{"L", 5000, 5500}: `stale token 5000: the store has accepted token 5500 for "L"`,
+		{"L", 1, 2}:           `stale token 1: the store has accepted token 2 for "L"`,
+		{"L", 1, 1_000_000}:   `stale token 1: the store has accepted token 1000000 for "L"`,
+		{"L", 9e9, 9e9 + 1e6}: `stale token 9000000000: the store has accepted token 9001000000 for "L"` + hint,
 	} {
 		if got := err.Error(); got != want {
 			t.Errorf("got %q, want %q", got, want)
