@@ -36,10 +36,6 @@ func (c *Config) chooseTokenFloor(stats machine.Stats) (lease.Token, error) {
 	floor := c.TokenFloor
 	if floor == machine.AutoTokenFloor {
 		if !isNew {
-			if stats.ConfiguredFloor == 0 {
-				c.Logger.Info("the token floor auto does not apply to existing state; " +
-					"to raise its tokens, set the floor to a number")
-			}
 			return 0, nil
 		}
 		var err error

@@ -78,22 +78,3 @@ func TestE4_AutoFloorAppliesOnlyToNewState(t *testing.T) {
 		}
 	})
 }
-
-// An operator who forgot the floor is likely to try auto next.
-func TestE4_AutoFloorSaysThatItComesTooLate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		year2030 := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
-		time.Sleep(time.Until(year2030))
-		f := machinetest.NewFleet(t)
-		f.Acquire("job", "L")
-
-		var log strings.Builder
-		config := Config{TokenFloor: machine.AutoTokenFloor, Logger: slog.New(slog.NewTextHandler(&log, nil))}
-		h := newHarness(t, config, false)
-		h.restore(f.Machine)
-		h.lead()
-		if want := "does not apply to existing state"; !strings.Contains(log.String(), want) {
-			t.Errorf("the log does not have %q: %s", want, &log)
-		}
-	})
-}
