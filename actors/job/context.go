@@ -46,5 +46,6 @@ func (c *memberContext[Future]) Forward(to *actor.PID) {
 
 // Children hides the placeholder, which is no actor.
 func (c *memberContext[Future]) Children() []*actor.PID {
-	return slices.DeleteFunc(slices.Clone(c.Context.Children()), func(p *actor.PID) bool { return p == c.member.placeholder })
+	isPlaceholder := func(p *actor.PID) bool { return p == c.member.placeholder }
+	return slices.DeleteFunc(slices.Clone(c.Context.Children()), isPlaceholder)
 }
