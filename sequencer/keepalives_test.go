@@ -31,3 +31,17 @@ func TestN2_HeldKeepAlivesDelayNoOtherRequest(t *testing.T) {
 		})
 	}
 }
+
+func TestN2_UrgentKeepAliveIsNotHeld(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t, Config{Inline: true}, false)
+		h.call("a open_session")
+		for request, want := range map[string]time.Duration{"a keep_alive": KeepAliveHold, "a keep_alive urgent: true": 0} {
+			start := time.Now()
+			h.call("%s", request)
+			if got := time.Since(start); got != want {
+				t.Errorf("%q took %v, want %v", request, got, want)
+			}
+		}
+	})
+}

@@ -123,7 +123,7 @@ var jsonCases = []struct {
 		name:  "release twice",
 		given: []jsonCall{aHoldsL, aReleases},
 		call:  aReleases,
-		want:  []string{"released=false"},
+		want:  []string{"released=true"},
 	},
 	{
 		name:  "write with the next holder's token",

@@ -189,7 +189,9 @@ type KeepAliveRequest struct {
 	SessionId string                 `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	// If set, the session's TTL is first raised to this value, from 100 ms to 24 h. It is never
 	// lowered, because the request may be a late duplicate (N2).
-	Ttl           *durationpb.Duration `protobuf:"bytes,2,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	Ttl *durationpb.Duration `protobuf:"bytes,2,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	// A job is waiting for the response, so the service does not hold the request back (N2).
+	Urgent        bool `protobuf:"varint,3,opt,name=urgent,proto3" json:"urgent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -236,6 +238,13 @@ func (x *KeepAliveRequest) GetTtl() *durationpb.Duration {
 		return x.Ttl
 	}
 	return nil
+}
+
+func (x *KeepAliveRequest) GetUrgent() bool {
+	if x != nil {
+		return x.Urgent
+	}
+	return false
 }
 
 type KeepAliveResponse struct {
@@ -356,7 +365,7 @@ func (x *CloseSessionRequest) GetExpired() bool {
 
 type CloseSessionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// False if the session had already ended, possibly through a duplicate of this request.
+	// False if the session had already ended. A duplicate gets the original's response (N3).
 	Closed bool `protobuf:"varint,1,opt,name=closed,proto3" json:"closed,omitempty"`
 	// The leases that this request ended, in lock-name order. If closed is true, a lease that is
 	// missing had ended before (N3).
@@ -1129,7 +1138,7 @@ func (x *ReleaseRequest) GetExpired() bool {
 
 type ReleaseResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// False if the session did not hold the lease, possibly because of a duplicate of this request.
+	// False if the lease had already ended. A duplicate gets the original's response (N7).
 	Released      bool `protobuf:"varint,1,opt,name=released,proto3" json:"released,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4384,11 +4393,12 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"4\n" +
 	"\x13OpenSessionResponse\x12\x1d\n" +
 	"\n" +
-	"session_id\x18\x01 \x01(\tR\tsessionId\"^\n" +
+	"session_id\x18\x01 \x01(\tR\tsessionId\"v\n" +
 	"\x10KeepAliveRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12+\n" +
-	"\x03ttl\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\"\x95\x01\n" +
+	"\x03ttl\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12\x16\n" +
+	"\x06urgent\x18\x03 \x01(\bR\x06urgent\"\x95\x01\n" +
 	"\x11KeepAliveResponse\x12)\n" +
 	"\x06leases\x18\x01 \x03(\v2\x11.lkactor.v1.LeaseR\x06leases\x12\x19\n" +
 	"\blast_seq\x18\x02 \x01(\x04R\alastSeq\x12:\n" +

@@ -53,6 +53,7 @@ func checkOnActors(t *testing.T, log []*pb.Command) error {
 
 	model := reference.NewLive()
 	ids := map[string]string{}
+	originals := map[string]*pb.Response{}
 	var revision uint64
 	for i, generated := range log {
 		time.Sleep(time.Duration(generated.Time) - time.Since(j.start))
@@ -61,7 +62,7 @@ func checkOnActors(t *testing.T, log []*pb.Command) error {
 		var got outcome
 		cmd := adapt(generated, ids)
 		if cmd.GetRequest() != nil {
-			got.response = allPages(cmd, send)
+			got.response = withoutRepetition(cmd, allPages(cmd, send), originals)
 		} else {
 			err := j.inject(cmd)
 			if err != nil {
@@ -92,6 +93,28 @@ func checkOnActors(t *testing.T, log []*pb.Command) error {
 		revision = got.revision
 	}
 	return nil
+}
+
+// withoutRepetition returns what the machine has responded to cmd. The sequencer replaces that with
+// the original's response if cmd is a duplicate of a close or a release (N3).
+func withoutRepetition(cmd *pb.Command, resp *pb.Response, originals map[string]*pb.Response) *pb.Response {
+	var key string
+	var empty pb.Response
+	switch req := cmd.GetRequest(); {
+	case resp.GetCloseSession().GetClosed():
+		key = fmt.Sprintln(cmd.User, req.GetCloseSession().SessionId)
+		empty.Result = &pb.Response_CloseSession{CloseSession: &pb.CloseSessionResponse{}}
+	case resp.GetRelease().GetReleased():
+		key = fmt.Sprintln(cmd.User, req.GetRelease().SessionId, req.GetRelease().Lock, req.GetRelease().Token)
+		empty.Result = &pb.Response_Release{Release: &pb.ReleaseResponse{}}
+	default:
+		return resp
+	}
+	if proto.Equal(resp, originals[key]) {
+		return &empty
+	}
+	originals[key] = proto.CloneOf(resp)
+	return resp
 }
 
 // adapt returns a copy of cmd that uses the engine's session IDs and is never parked. A set keeps

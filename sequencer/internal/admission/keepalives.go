@@ -26,9 +26,11 @@ const (
 // by which the call must be proposed.
 func (q *Queue) tryToHold(call *Call) lease.Instant {
 	now := q.config.Now()
-	session, ok := q.machine.Session(call.Request.GetKeepAlive().SessionId)
+	req := call.Request.GetKeepAlive()
+	session, ok := q.machine.Session(req.SessionId)
 	ownSession := ok && session.User == call.User.Name
-	if !ownSession || session.Deadline.Sub(now) < lease.Duration(MinRemainingForHold) {
+	isUrgent := req.Urgent || session.Deadline.Sub(now) < lease.Duration(MinRemainingForHold)
+	if !ownSession || isUrgent {
 		return lease.MinInstant
 	}
 

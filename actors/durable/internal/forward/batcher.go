@@ -145,7 +145,7 @@ func (b *batcher) canWait(call *sequencer.Call) bool {
 	until := b.holdable[sessionID]
 	// If this keepalive fails, its retry must not wait again.
 	delete(b.holdable, sessionID)
-	return received.Before(until)
+	return received.Before(until) && !call.Request.GetKeepAlive().Urgent
 }
 
 // send forwards the calls of a queue in the background. The caller must hold mu.

@@ -53,10 +53,14 @@ func (h *batcherHarness) answer(call *sequencer.Call) {
 
 // send sends a keepalive and reports whether it is held.
 func (h *batcherHarness) send(user, session string) bool {
+	return h.sendRequest(user, &pb.KeepAliveRequest{SessionId: session})
+}
+
+func (h *batcherHarness) sendRequest(user string, req *pb.KeepAliveRequest) bool {
 	var answered atomic.Bool
 	call := &sequencer.Call{
 		User:    &access.User{Name: user},
-		Request: &pb.Request{Op: &pb.Request_KeepAlive{KeepAlive: &pb.KeepAliveRequest{SessionId: session}}},
+		Request: &pb.Request{Op: &pb.Request_KeepAlive{KeepAlive: req}},
 		Reply:   func(*pb.Response) { answered.Store(true) },
 	}
 	inFlight := map[string]int{"etl": 2048, "web": 8}
@@ -118,6 +122,16 @@ func TestN2_FollowerHoldsOnlyKeepAlivesThatCanWait(t *testing.T) {
 			time.Sleep(time.Second)
 		})
 	}
+}
+
+func TestN2_FollowerHoldsNoUrgentKeepAlive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newBatcherHarness(1, time.Hour)
+		h.send("etl", "a")
+		if h.sendRequest("etl", &pb.KeepAliveRequest{SessionId: "a", Urgent: true}) {
+			t.Error("it was held")
+		}
+	})
 }
 
 func TestFollowerForgetsEndedSessions(t *testing.T) {
