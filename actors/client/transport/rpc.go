@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"errors"
+	"strings"
 
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
@@ -108,7 +109,9 @@ func rejectionOf(err error) *pb.Error {
 			}
 		}
 	}
-	if err != nil && connect.CodeOf(err) == connect.CodeResourceExhausted { // see maxResponseBytes
+	// See maxResponseBytes. Connect has the same code for a proxy's reset of the stream, which may
+	// follow the request's success. Only the text tells them apart.
+	if connect.CodeOf(err) == connect.CodeResourceExhausted && !strings.Contains(err.Error(), "ENHANCE_YOUR_CALM") {
 		return pb.Errorf(pb.Reason_REASON_LIMIT_EXCEEDED, "%v", err)
 	}
 	return nil
