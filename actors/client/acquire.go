@@ -24,6 +24,11 @@ import (
 // maxPoll is the longest time for which the service parks an acquire (A2).
 const maxPoll = 20 * time.Second
 
+// confirmAfter is the wait, beyond the service's latency, after which another poll confirms a
+// grant. If this machine was paused or suspended during the wait, the grant may be of any age, and
+// no local clock need show that.
+const confirmAfter = 100 * time.Millisecond
+
 // Acquire waits for a lock and returns a lease, which the caller must release. Waiters are served
 // in the order of their arrival. Concurrent calls on one session run one after another.
 //
@@ -210,9 +215,7 @@ func (s *Session) beginAcquire(ctx context.Context) error {
 	case <-s.Done():
 		return s.Err()
 	}
-	// Send the pending cleanups again instead of waiting for their background retries, so that the
-	// caller sees errors such as ErrPermissionDenied.
-	err := sendAll(s.pendingCleanups(), func(req *pb.Request) error { return s.cleanUp(ctx, req) })
+	err := s.flushCleanups(ctx)
 	if err != nil {
 		<-s.acquiring
 	}
@@ -241,6 +244,8 @@ func (s *Session) awaitGrant(ctx context.Context, a *acquisition) (_ []*Lease, l
 	// itself, which the service cannot detect.
 	timeout := s.firstPollTimeout(ctx, a.prompt || hasOnWait || len(enclosing) > 0)
 	lateGrants := 0
+	needsConfirmation := !s.client.embedded // an embedded engine is paused together with its clients
+	var waitingSince time.Time              // when the first poll that got a response was sent
 	for {
 		if noWait {
 			timeout = 0
@@ -255,6 +260,7 @@ func (s *Session) awaitGrant(ctx context.Context, a *acquisition) (_ []*Lease, l
 			req = &pb.AcquireRequest{SessionId: s.id, Seq: req.Seq}
 		}
 
+		waitingSince = cmp.Or(waitingSince, r.Sent)
 		last = r.GetAcquire()
 		switch last.GetStatus() {
 		case pb.AcquireStatus_ACQUIRE_STATUS_QUEUED:
@@ -269,6 +275,11 @@ func (s *Session) awaitGrant(ctx context.Context, a *acquisition) (_ []*Lease, l
 			}
 			return nil, last, ErrLocked
 		case pb.AcquireStatus_ACQUIRE_STATUS_GRANTED:
+			if needsConfirmation && time.Since(waitingSince) > confirmAfter+s.latency() {
+				needsConfirmation = false
+				timeout = 0
+				continue
+			}
 			leases, err := s.addLeases(s.leaseParent(ctx), req.Seq, a.claims, a.leasesOf(last), r.Sent)
 			if err != nil {
 				return nil, last, err

@@ -150,7 +150,7 @@ func TestRetryThatExpiresHolderIsGranted(t *testing.T) {
 		})
 		l := acquire(t, open(t, remote, "b"), "L")
 		wantEqual(t, "token", l.Token(), 2)
-		wantEqual(t, "attempts", attempts.Load(), 2)
+		wantEqual(t, "attempts", attempts.Load(), 3) // with the confirmation
 		wantEqual(t, "delay after the expiry", time.Since(expiry), 0)
 	})
 }

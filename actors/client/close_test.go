@@ -305,7 +305,7 @@ func TestCloseReportsOnlyLossesThatTheHolderCouldNotKnow(t *testing.T) {
 			revoke(t, c, acquire(t, s, lock), true)
 		}
 		wantMessage(t, s.Close(), `^close session "a": lock "A".*\nlock "B".*\nlock "C".*\nlock "D".*force$`)
-		wantEqual(t, "logged losses", strings.Count(spy.log.String(), "revoked by force"), 4)
+		wantEqual(t, "logged losses", strings.Count(spy.log.String(), "revoked by force"), 5)
 	})
 }
 

@@ -149,6 +149,7 @@ func exerciseAPI(t *testing.T, c *client.Client) (messages []string) {
 	check(t, err)
 	fails(<-waiting, client.ErrRevoked)
 	fails(held.Release(ctx), client.ErrLeaseLost)
+	fails(l.Release(ctx), client.ErrRevoked)
 	check(t, c.Close())
 	_, err = a.Acquire(ctx, "A")
 	fails(err, client.ErrClosed)

@@ -71,8 +71,11 @@ var (
 	errDone           = errors.New("already done")
 	errFalseResponse  = errors.New("the response is not from lkactor; check the address and any proxy")
 	errRevokedByForce = fmt.Errorf("%w by force", ErrRevoked)
-	errDetached       = fmt.Errorf("session detached: %w", context.Canceled)
-	errReleased       = fmt.Errorf("lease released: %w", context.Canceled)
+	errSessionGone    = fmt.Errorf("%w; an operator ended it, the service lost its state, or this machine was paused",
+		ErrSessionNotFound)
+	errOverslept = errors.New("expired while this machine was asleep, according to the wall clock")
+	errDetached  = fmt.Errorf("session detached: %w", context.Canceled)
+	errReleased  = fmt.Errorf("lease released: %w", context.Canceled)
 )
 
 // isContextError reports whether err comes from a context. It then matches the context's cause too,

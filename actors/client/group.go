@@ -166,6 +166,7 @@ func (g *Group) Abandon(ctx context.Context) error {
 // be in name order. If leases includes part of a set, it must include every unreleased lease of
 // that set, because one cancel ends the whole set.
 func (s *Session) abandonAll(ctx context.Context, leases []*Lease) error {
+	s.settle(leases)
 	var cancelErr error
 	if req := s.cancelLastSet(leases); req != nil {
 		if err := s.sendRelease(ctx, req); err != nil {
@@ -254,6 +255,9 @@ func (g *Group) endWork() bool {
 	g.session.mu.Lock()
 	defer g.session.mu.Unlock()
 	g.workEnded = g.lossLocked() == nil
+	for _, l := range g.leases {
+		l.checkWallClock()
+	}
 	return g.workEnded
 }
 
@@ -261,8 +265,8 @@ func (g *Group) lossLocked() error {
 	var losses []error
 	for _, l := range g.leases {
 		l.checkExpiry()
-		// Unlike a revocation, these cannot have ended the lease before the client noticed.
-		wasHeldUntilLost := l.timedOut || errors.Is(l.lost, ErrClosed) || errors.Is(l.lost, ErrStopped)
+		// Unlike a revocation, these losses cannot have begun before the work ended.
+		wasHeldUntilLost := l.settled || l.timedOut || errors.Is(l.lost, ErrClosed) || errors.Is(l.lost, ErrStopped)
 		if !g.workEnded || !wasHeldUntilLost {
 			losses = append(losses, l.lost)
 		}

@@ -404,10 +404,12 @@ func TestReleaseOfAnEndedLeaseSendsNothing(t *testing.T) {
 	})
 }
 
-func TestReleaseSucceedsIfTheSessionIsGone(t *testing.T) {
+func TestReleaseFailsIfTheSessionIsGone(t *testing.T) {
 	withSpy(t, func(t *testing.T, spy *spy, _ *client.Client) {
 		spy.on("release", refuse(pb.Reason_REASON_SESSION_NOT_FOUND))
-		check(t, acquire(t, open(t, spy.client, "a"), "L").Release(t.Context()))
+		s := open(t, spy.client, "a")
+		wantError(t, acquire(t, s, "L").Release(t.Context()), client.ErrLeaseLost)
+		check(t, s.Close()) // the release has reported the loss
 	})
 }
 

@@ -15,8 +15,10 @@ const recordTimeout = 30 * time.Second
 // that itself, unless a lease was lost. MarkDone is for work that has called [Lease.Expire], and
 // has then succeeded before the deadline after all. That work must return right afterwards.
 //
-// MarkDone is fenced like [Client.Write], but is retried for up to 30 s. It has no context, because
-// stopping a job does not undo its work. Every error matches [ErrNotRecorded].
+// MarkDone first asks the service whether the job's leases have lasted, and returns [ErrLeaseLost]
+// if they have not. Every other error matches [ErrNotRecorded]. The record is fenced like
+// [Client.Write], but is retried for up to 30 s. MarkDone has no context, because stopping a job
+// does not undo its work.
 //
 // Unstable: it is exported for the lkactor command, and any release may change it.
 func (l *Lease) MarkDone() error {
@@ -26,8 +28,15 @@ func (l *Lease) MarkDone() error {
 	l.keepUntilClose()
 	ctx, cancel := context.WithTimeout(context.Background(), recordTimeout)
 	defer cancel()
+	lost, err := l.group.confirm(ctx)
+	if lost != nil {
+		return lost
+	}
+	if err != nil {
+		return notRecorded(l.once, fmt.Errorf("confirm the leases: %w", err))
+	}
 	req := &pb.MarkDoneRequest{Lock: l.Lock(), Once: l.once, Token: l.granted.Token}
-	_, err := l.session.client.do(ctx, "mark done", l.Lock(), &pb.Request{Op: &pb.Request_MarkDone{MarkDone: req}})
+	_, err = l.session.client.do(ctx, "mark done", l.Lock(), &pb.Request{Op: &pb.Request_MarkDone{MarkDone: req}})
 	if err != nil {
 		return notRecorded(l.once, err)
 	}

@@ -178,7 +178,7 @@ func TestStalledJobCannotRecordAfterItsSuccessor(t *testing.T) {
 			wantEqual(t, "successor", outcome(t.Context(), c, once("w")), "ran")
 			return nil
 		}, client.Once("v"))
-		wantError(t, err, client.ErrNotRecorded, client.ErrStaleToken, client.ErrLeaseLost)
+		wantError(t, err, client.ErrLeaseLost, client.ErrRevoked)
 		wantEqual(t, "values", readKey(t, c, "lkactor.once"), "w")
 	})
 }
