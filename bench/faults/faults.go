@@ -39,6 +39,7 @@ type fault struct {
 
 var faults = []fault{
 	{name: "kill -9", apply: (*testbed).kill},
+	{name: "kill while jobs end", apply: (*testbed).killWhileEnding},
 	{name: "freeze", apply: (*testbed).freeze, firstLength: harness.DefaultTTL + time.Second},
 	{name: "isolate a member", apply: (*testbed).isolate, firstLength: 4 * time.Second},
 	{name: "cut one link", apply: (*testbed).cutLink, firstLength: 2 * time.Second},

@@ -32,6 +32,7 @@ var (
 	errTokenOrder      = errors.New("tokens out of order")
 	errLost            = errors.New("default-TTL job lost despite a quorum")
 	errRepeated        = errors.New("work with once repeated without an error")
+	errSilentLoss      = errors.New("job succeeded or was recorded despite a loss")
 	errUnexpected      = errors.New("unexpected error")
 )
 
@@ -73,7 +74,8 @@ func newHistory() *history {
 		progress:   make(map[string]time.Duration),
 		counts:     make(map[string]int),
 	}
-	for _, kind := range []error{errNotLinearizable, errOverlap, errTokenOrder, errLost, errRepeated, errUnexpected} {
+	kinds := []error{errNotLinearizable, errOverlap, errTokenOrder, errLost, errRepeated, errSilentLoss, errUnexpected}
+	for _, kind := range kinds {
 		h.counts["violations: "+kind.Error()] = 0
 	}
 	return h

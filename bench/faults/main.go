@@ -9,6 +9,7 @@
 //   - no two jobs held a lock or a semaphore's slot at the same time, unless both shared it,
 //   - every deadlock had exactly one victim,
 //   - no work with once ran twice without an error, through an outage longer than its TTL,
+//   - no job whose session had ended reported success, or was recorded by once,
 //   - no job with the default TTL was lost while at most one member had failed, and
 //   - every kind of client completed a job during each such failure.
 //

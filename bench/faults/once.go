@@ -3,14 +3,9 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -29,17 +24,7 @@ const (
 	// valuesPerClient makes it unlikely that a client passes by luck, if its requests to record a
 	// value and to release the lock race.
 	valuesPerClient = 6
-
-	pythonOnceJob = `
-import contextlib, sys, lkactor
-with contextlib.suppress(lkactor.AlreadyDoneError), lkactor.Client(sys.argv[1]).lock(sys.argv[2], once="v"):
-    print(flush=True)
-    sys.stdin.read()
-`
 )
-
-// A onceRunner runs a job with a value of once, which calls work unless it is skipped.
-type onceRunner func(ctx context.Context, lock string, work func()) error
 
 // A onceValue is a piece of work for which two jobs compete.
 type onceValue struct {
@@ -57,7 +42,7 @@ func (t *testbed) killAllWhileRecording(ctx context.Context, m *harness.Member) 
 		return err
 	}
 	defer c.Close()
-	runners, err := t.onceRunners(c)
+	runners, err := t.jobRunners(c)
 	if err != nil {
 		return err
 	}
@@ -75,7 +60,7 @@ func (t *testbed) killAllWhileRecording(ctx context.Context, m *harness.Member) 
 			values = append(values, v)
 			for i := range v.errs {
 				jobs.Go(func() {
-					v.errs[i] = run(ctx, v.lock, func() {
+					v.errs[i] = run(ctx, v.lock, "v", func() {
 						v.runs.Add(1)
 						<-working.Done()
 					})
@@ -130,58 +115,6 @@ func (h *history) checkOnce(values []*onceValue) error {
 		if failures[v.client] == valuesPerClient {
 			return fmt.Errorf("the %s client has recorded no value: %w", v.client, err)
 		}
-	}
-	return nil
-}
-
-func (t *testbed) onceRunners(c *client.Client) (map[string]onceRunner, error) {
-	root, err := harness.Root()
-	if err != nil {
-		return nil, err
-	}
-	servers := strings.Join(t.Endpoints(0), ",")
-	return map[string]onceRunner{
-		"Go": func(ctx context.Context, lock string, work func()) error {
-			return c.WithLock(ctx, lock, func(context.Context, *client.Lease) error {
-				work()
-				return nil
-			}, client.Once("v"))
-		},
-		"run": func(ctx context.Context, lock string, work func()) error {
-			cmd := harness.Command(ctx, t.binary, "run", "--server", servers, "--lock", lock, "--once", "v",
-				"--", "sh", "-c", "echo; cat")
-			return runProcess(cmd, work)
-		},
-		"Python": func(ctx context.Context, lock string, work func()) error {
-			cmd := harness.Command(ctx, "python3", "-c", pythonOnceJob, servers, lock)
-			cmd.Env = append(os.Environ(), "PYTHONPATH="+filepath.Join(root, "actors/client/python"))
-			return runProcess(cmd, work)
-		},
-	}, nil
-}
-
-// runProcess runs a job that prints a line when its work begins, and works until its input ends. It
-// calls work in between.
-func runProcess(cmd *exec.Cmd, work func()) error {
-	in, err := cmd.StdinPipe()
-	if err != nil {
-		return err
-	}
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		return err
-	}
-	var stderr strings.Builder
-	cmd.Stderr = &stderr
-	if err := cmd.Start(); err != nil {
-		return err
-	}
-	if bufio.NewScanner(out).Scan() {
-		work()
-	}
-	_ = in.Close()
-	if err := cmd.Wait(); err != nil {
-		return fmt.Errorf("%w: %s", err, strings.TrimSpace(stderr.String()))
 	}
 	return nil
 }
