@@ -60,13 +60,15 @@ func TestLossJustBeforeTheRequestIsReported(t *testing.T) {
 	}
 }
 
-func TestSessionThatEndsJustBeforeARenewalIsALoss(t *testing.T) {
+func TestSessionThatEndsJustBeforeTheRequestIsALoss(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		s := h.detach()
 		leases := h.leasesOf(s)
 		time.Sleep(time.Hour)
-		_, err := renew(t.Context(), h.client, s, leases)
-		wantExit(t, err, cli.ExitLost, "the locks are not held")
+		for _, act := range []sessionAction{renew, release} {
+			_, err := act(t.Context(), h.client, s, leases)
+			wantExit(t, err, cli.ExitLost, "the locks are not held")
+		}
 	})
 }
 

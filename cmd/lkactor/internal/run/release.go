@@ -40,17 +40,15 @@ That includes a session that an earlier 'lkactor release' has ended.`,
 	return cmd
 }
 
-func release(ctx context.Context, c *client.Client, s detachedSession, leases []*pb.Lease) ([]*pb.Lease, error) {
+func release(ctx context.Context, c *client.Client, s detachedSession, _ []*pb.Lease) ([]*pb.Lease, error) {
 	req := &pb.CloseSessionRequest{SessionId: s.id}
 	result, err := c.Do(ctx, &pb.Request{Op: &pb.Request_CloseSession{CloseSession: req}})
 	if err != nil {
 		return nil, fmt.Errorf("close session %q: %w", s.id, err)
 	}
 	resp := result.GetCloseSession()
-	// If a duplicate of the request has closed the session, the response lists nothing. The leases
-	// from just before the request still show whether they were held until the work was done.
-	if resp.Closed {
-		leases = resp.Leases
+	if !resp.Closed {
+		return nil, sessionError(s.id, client.ErrSessionNotFound)
 	}
-	return leases, s.check(leases)
+	return resp.Leases, s.check(resp.Leases)
 }

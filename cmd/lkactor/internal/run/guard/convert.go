@@ -36,17 +36,8 @@ func read() reading { return reading{shared: Now(), local: time.Now()} }
 
 func (r reading) convert(t time.Time) time.Duration { return r.shared + t.Sub(r.local) }
 
-// WatchSuspension starts to measure how long the machine is suspended. The function that it returns
-// reports the total so far.
-func WatchSuspension() func() time.Duration {
-	start := read()
-	return func() time.Duration { return start.suspensionUntil(read()) }
-}
-
-func (r reading) suspensionUntil(now reading) time.Duration { return now.shared - r.convert(now.local) }
-
 // NewConverter returns a Converter for a session with the given TTL. It accounts only for later
-// suspensions. After an earlier one, the caller must extend the session before it calls Convert.
+// suspensions, because the client confirms a grant for which it has waited.
 func NewConverter(ttl time.Duration) *Converter { return &Converter{ttl: ttl, base: read()} }
 
 // Convert returns deadline on the clock of [Now]. Shortly after a suspension, the result may be too

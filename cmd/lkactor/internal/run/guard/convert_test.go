@@ -37,11 +37,3 @@ func TestConverterAcrossSuspension(t *testing.T) {
 		}
 	}
 }
-
-func TestSuspensionIsTheTimeThatGoDidNotCount(t *testing.T) {
-	start := reading{time.Hour, time.Now()}
-	now := reading{start.shared + time.Minute, start.local.Add(time.Second)}
-	if got, want := start.suspensionUntil(now), 59*time.Second; got != want {
-		t.Errorf("suspension = %v, want %v", got, want)
-	}
-}
