@@ -70,6 +70,9 @@ func Run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 		cli.PrintLine(stderr, cli.ErrorMessage(err))
 	}
 	code := cli.ExitCode(err)
+	if code != cli.ExitOK {
+		run.FailEval(cmd, stdout, code)
+	}
 	badInput := code == cli.ExitUsage || code == cli.ExitData
 	if badInput && cmd.Name() == "replay" {
 		return cli.ExitUnreadable
