@@ -173,7 +173,7 @@ func TestRunSendsOneSIGTERM(t *testing.T) {
 func TestForkingLeftoverIsKilled(t *testing.T) {
 	sh, _ := newServer(t)
 	sh.write("hop", `trap "" TERM; sh hop &`)
-	sh.run("lkactor run --ttl 6s --lock a -- sh hop", 0, "^lkactor: stopped the processes that sh left running.*\n$")
+	sh.run("lkactor run --ttl 6s --lock a -- sh -c 'sh hop; exit 3'", 3, "^lkactor: stopped the processes that sh left running.*\n$")
 }
 
 func TestReportOfLeftoversKeepsTheExitCodeAndNeverBlocks(t *testing.T) {

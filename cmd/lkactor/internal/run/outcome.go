@@ -26,7 +26,7 @@ func (h *heldLocks) conclude(skip *skipFlags, result guard.Result) error {
 	case result.Lost || result.Late:
 		h.expire()
 		return errCommandFailed
-	case result.Code != 0:
+	case result.Code != 0 || result.CutShort:
 		return errCommandFailed
 	case skip.once == "":
 		return nil

@@ -11,10 +11,14 @@
 // from the service. If the guard is killed, the wrapper kills the job. SIGTERM goes to the main
 // process first, so that a job whose parent forwards the signal does not get it twice.
 //
+// If the main process succeeds while other processes may still be working, the guard waits for
+// them; see [Job.LeftoverWait].
+//
 // The wrapper can also be "lkactor guard", whose parent holds the locks. It knows no deadline, so
 // the job runs until the parent sends SIGTERM or dies; see [Job].
 //
 // On Linux the job stays in the caller's process group, so terminals and pipelines work as they do
 // without a wrapper, and the guard tracks descendants as a subreaper. Other systems have no
-// subreapers. There the job gets its own process group, and the guard tracks that group.
+// subreapers. There the job gets its own process group, and the guard tracks that group and those
+// that the job's descendants start.
 package guard

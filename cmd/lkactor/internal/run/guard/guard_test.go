@@ -52,7 +52,7 @@ supervised() { trap ': >forwarded' USR1; kill -USR1 $WRAPPER; await forwarded; }
 
 // wrapperMain runs a script as a job, and prints the result. $WRAPPER is its process ID. If $GRACE
 // is set, the job has that grace period instead of a lease. Its locks are lost once the file "lost"
-// exists.
+// exists. $LEFTOVER_WAIT sets Job.LeftoverWait.
 func wrapperMain(script string) {
 	deadline := Now() + time.Hour
 	var previous time.Duration
@@ -83,6 +83,7 @@ func wrapperMain(script string) {
 	if grace, err := time.ParseDuration(os.Getenv("GRACE")); err == nil {
 		job = Job{Args: job.Args, Env: job.Env, Lost: lost, Grace: grace}
 	}
+	job.LeftoverWait, _ = time.ParseDuration(os.Getenv("LEFTOVER_WAIT"))
 	result, err := job.Run(CatchSignals(context.Background()))
 	if err != nil {
 		panic(err)
@@ -97,6 +98,12 @@ func describe(r Result) string {
 	}
 	if r.Lost {
 		text += ", lost"
+	}
+	if r.CutShort {
+		text += ", cut short"
+	}
+	if r.Interrupted && os.Getenv("SHOW_INTERRUPTED") != "" {
+		text += ", told to stop"
 	}
 	if r.StartError != "" {
 		text += ", " + r.StartError

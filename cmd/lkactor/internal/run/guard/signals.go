@@ -14,6 +14,9 @@ import (
 // maxPendingSignals limits the signals that are waiting to be forwarded. Further ones are dropped.
 const maxPendingSignals = 64
 
+// stopSignals are the signals that ask a process to stop.
+var stopSignals = []syscall.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM}
+
 // Signals queues the signals that the wrapper receives, so that it can forward them to the job.
 // Before the job starts, a terminating signal instead cancels the context from [CatchSignals], so
 // that the wrapper stops waiting for its locks.
@@ -31,7 +34,7 @@ func CatchSignals(parent context.Context) (context.Context, *Signals) {
 	stopped := make(chan struct{})
 	s := &Signals{caught: catchForwarded()}
 	handle := func(sig os.Signal) {
-		if s.fatal == 0 && sig != syscall.SIGWINCH {
+		if s.fatal == 0 && !isInformational(sig) {
 			s.fatal = sig.(syscall.Signal)
 			cancel()
 		}
