@@ -69,7 +69,9 @@ func (l *Lease) needsConfirmation() bool { return !l.settled && (l.lost == nil |
 // embedded engine is suspended together with its clients.
 func (l *Lease) checkWallClock() {
 	c := l.session.client
-	if l.ctx.Err() == nil && !c.embedded {
+	// A lease with Once is stopped only after the attempt to record it, long after its work.
+	endedEarlier := l.ctx.Err() != nil || l.group != nil && l.group.workEnded
+	if !endedEarlier && !c.embedded {
 		l.overslept = l.usable() > 0 && c.wallClock().After(l.deadline.Round(0))
 	}
 }

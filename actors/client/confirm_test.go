@@ -154,6 +154,24 @@ func TestWallClockCountsOnlyWithoutAConfirmation(t *testing.T) {
 	}
 }
 
+// The service responds only after the local deadline, while the job is still trying to record Once.
+func TestSleepIsNotForgottenWhileOnceAwaitsTheService(t *testing.T) {
+	inCluster(t, func(t *testing.T, cl *cluster) {
+		link, c := newLink(t, cl)
+		var slept atomic.Int64
+		c.SetWallClock(func() time.Time { return time.Now().Add(time.Duration(slept.Load())) })
+		err := run(t.Context(), c, []client.Claim{once("v")}, func(context.Context, *client.Group) error {
+			cl.pauseClients(time.Hour)
+			slept.Add(int64(time.Hour))
+			link.dropRequests.Store(true)
+			time.AfterFunc(defaultTTL+time.Second, func() { link.dropRequests.Store(false) })
+			return nil
+		})
+		wantError(t, err, client.ErrLeaseLost)
+		wantEqual(t, "recorded values", readKey(t, c, "lkactor.once"), "")
+	})
+}
+
 func TestOnlyASuccessWaitsForItsConfirmation(t *testing.T) {
 	const ttl = time.Hour
 	for name, tt := range map[string]struct {

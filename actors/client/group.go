@@ -254,10 +254,10 @@ func (g *Group) loss() error {
 func (g *Group) endWork() bool {
 	g.session.mu.Lock()
 	defer g.session.mu.Unlock()
-	g.workEnded = g.lossLocked() == nil
 	for _, l := range g.leases {
 		l.checkWallClock()
 	}
+	g.workEnded = g.lossLocked() == nil
 	return g.workEnded
 }
 
