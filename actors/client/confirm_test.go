@@ -198,7 +198,7 @@ func TestOnlyASuccessWaitsForItsConfirmation(t *testing.T) {
 }
 
 func TestJobDoesNotStartOnAStaleGrant(t *testing.T) {
-	// The second wait ends just after a poll has begun.
+	// The waits end during the first poll and during a later one.
 	for _, wait := range []time.Duration{time.Second / 2, 6*time.Second + time.Millisecond} {
 		inCluster(t, func(t *testing.T, cl *cluster) {
 			acquire(t, open(t, newClient(t, cl.RoundTrip), "other"), "L", client.ExpireAfter(wait))
@@ -216,6 +216,28 @@ func TestJobDoesNotStartOnAStaleGrant(t *testing.T) {
 			}))
 		})
 	}
+}
+
+func TestWholeWaitDecidesWhetherAGrantIsConfirmed(t *testing.T) {
+	withSpy(t, func(t *testing.T, spy *spy, c *client.Client) {
+		held := acquire(t, open(t, c, "other"), "L")
+		// The grant comes just after the third poll has begun.
+		time.AfterFunc(3*time.Second+time.Millisecond, func() { _ = held.Release(t.Context()) })
+		acquire(t, open(t, spy.client, "a"), "L")
+		spy.wantSent(t, "acquire", "[0s 1s 3s 3.001s]")
+	})
+}
+
+func TestAbandonedLeasesNeedNoConfirmation(t *testing.T) {
+	inCluster(t, func(t *testing.T, cl *cluster) {
+		cannotStart := errors.New("cannot start")
+		err := run(t.Context(), newClient(t, cl.RoundTrip), claims("L"), func(ctx context.Context, g *client.Group) error {
+			cl.pauseClients(time.Hour)
+			check(t, g.Abandon(ctx))
+			return cannotStart
+		})
+		wantEqual(t, "error", err, cannotStart)
+	})
 }
 
 func TestEmbeddedClientConfirmsNoGrant(t *testing.T) {
