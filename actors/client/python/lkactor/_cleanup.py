@@ -17,7 +17,7 @@ from ._loop import start, wait_in_background
 from ._request import Request, stop_leases
 from ._session_state import SessionState
 
-CLEANUP_TIMEOUT = 3.0  # how long the application waits for a release, or for a session to close
+CLEANUP_TIMEOUT = 3.0  # how long the application waits for a release or a close, except after a success
 MAX_CLEANUPS = 256  # the releases that a session has in progress; thousands would delay keepalives
 
 
@@ -67,8 +67,10 @@ class Cleaner:
         logged = False
         while not self._state.ended:
             call = request.clean_up_call()
+            request.releasing = True
             try:
-                await self._state.call(wait_in_background, call, math.inf)
+                result = await self._state.call(wait_in_background, call, math.inf)
+                request.confirm_release(result.response)
                 break
             except Exception as e:
                 if not logged and not self._state.ended:
@@ -80,7 +82,9 @@ class Cleaner:
         self._state.forget(request)
 
 
-async def wait_for_clean_up(wait: Waiter, state: SessionState, requests: Collection[Request]) -> None:
+async def wait_for_clean_up(
+    wait: Waiter, state: SessionState, requests: Collection[Request], at_least_until: float = -math.inf
+) -> None:
     """Wait a short time for the cleanup of requests that are done. It goes on after a timeout."""
     if state.may_wait(wait):
-        await state.wait_until_forgotten(wait, requests, now() + CLEANUP_TIMEOUT)
+        await state.wait_until_forgotten(wait, requests, max(now() + CLEANUP_TIMEOUT, at_least_until))

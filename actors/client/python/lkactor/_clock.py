@@ -29,9 +29,11 @@ MAX_CLOCK_CHECKS = 50  # per second, for all threads together
 
 
 def now() -> float:
-    """Return monotonic seconds. On Linux they include suspends, unlike time.monotonic."""
+    """Return monotonic seconds. On Linux and macOS they include suspends, unlike time.monotonic."""
     if sys.platform == "linux":
         return time.clock_gettime(time.CLOCK_BOOTTIME)
+    if sys.platform == "darwin":
+        return time.clock_gettime(time.CLOCK_MONOTONIC_RAW)
     return time.monotonic()
 
 

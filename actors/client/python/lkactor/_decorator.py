@@ -3,7 +3,9 @@
 import inspect
 import math
 import shlex
+import sys
 from collections.abc import Callable, Coroutine, Iterator, Mapping
+from concurrent.futures import Future
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import replace
@@ -85,7 +87,10 @@ def check_not_bare(lock: object, caller: FrameType) -> None:
 
 
 def decorate(
-    new_block: Callable[..., Block[dict[str, Lease]]], callbacks: list[tuple[str, object]], function: Any = None
+    new_block: Callable[..., Block[dict[str, Lease]]],
+    callbacks: list[tuple[str, object]],
+    has_once: bool,
+    function: Any = None,
 ) -> Callable[..., Any]:
     """Run each call in the block that new_block returns for its name and arguments.
 
@@ -112,7 +117,10 @@ def decorate(
         leases = None
         try:
             with block as leases, _exposing(leases):
-                return _finished(function, function(*args, **kwargs))
+                result = _finished(function, function(*args, **kwargs))
+                if has_once:
+                    _check_not_pending(function, result)
+                return result
         except AlreadyDoneError as e:
             if leases is not None:  # the error is from another job inside the function
                 raise
@@ -126,7 +134,10 @@ def decorate(
         try:
             async with block as leases:
                 with _exposing(leases):
-                    return _awaited(function, await function(*args, **kwargs))
+                    result = _awaited(function, await function(*args, **kwargs))
+                if has_once:
+                    _check_not_pending(function, result)
+                return result
         except AlreadyDoneError as e:
             if leases is not None:
                 raise
@@ -213,6 +224,20 @@ def _finished(function: object, result: R) -> R:
     if inspect.isawaitable(result) or inspect.isgenerator(generator) or inspect.isasyncgen(generator):
         raise _runs_later(function)
     return result
+
+
+def _check_not_pending(function: object, result: Any) -> None:
+    """Raise TypeError if result is a task or future that has not finished its work, and cancel it."""
+    # Importing asyncio is slow, and without it there are no tasks.
+    futures = Future, getattr(sys.modules.get("asyncio"), "Future", Future)
+    if not issubclass(type(result), futures):  # isinstance could run the result's code
+        return
+    if result.cancelled() or not result.done():
+        result.cancel()
+        raise TypeError(
+            f"{getattr(function, '__qualname__', function)} returns an unfinished task or future, so once cannot "
+            "record a success; wait for its result inside the function, as with 'return await'"
+        )
 
 
 def _runs_later(function: object) -> TypeError:

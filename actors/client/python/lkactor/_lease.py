@@ -42,6 +42,10 @@ class Loss(NamedTuple):
 
 REVOKED = Loss(Cause.REVOKED, "the lease was revoked")
 REVOKED_BY_FORCE = Loss(Cause.REVOKED, "the lease was revoked by force")
+SESSION_GONE = Loss(
+    Cause.SESSION_ENDED,
+    "the session has ended: an operator used force, the service lost its state, or this machine was paused",
+)
 LOOP_CLOSED = Loss(Cause.ABANDONED, "the event loop of its task was closed")
 CLOSED = Loss(Cause.FINISHED, "the session was closed")
 RELEASED = Loss(Cause.FINISHED, "the lease was released")
@@ -75,6 +79,7 @@ class Lease:
         self._margin = margin
         self._keepalives = keepalives
         self._known_loss = REVOKED if granted.get("revoked") else None
+        self._missing: Loss | None = None  # why the service lacked the lease before its deadline
         self._stopped_at = math.inf
         self._deadline = _local_deadline(granted, sent)
         self._warned: set[Cause] = set()  # shared by the leases of a set, which may be thousands
@@ -101,8 +106,9 @@ class Lease:
         in any mode, once any minimum hold has ended.
 
         If the lease was lost, release raises LeaseLostError, or DeadlockError for a victim, and
-        the end of its block still fails. It waits up to 3 s for the service, unless the lease is
-        from an async with.
+        the end of its block still fails. It waits up to 3 s for the service, or not at all in an
+        async with, and the end of the block reports a loss that turns up later. After
+        Client.acquire, it waits until the lease's deadline.
 
         Client.lock holds its lock until the block ends, so its lease raises RuntimeError. So does
         a lease with once.
@@ -159,6 +165,19 @@ class Lease:
         elif loss.cause is not Cause.FINISHED:
             self._warned.add(loss.cause)
             log(logging.WARNING, "%s", self._error(loss))
+
+    def _was_missing(self, loss: Loss) -> None:
+        """Record that the service no longer has the lease.
+
+        After its deadline, the lease may have expired in an outage that followed the work. Before
+        the deadline it cannot have, so it was lost. A clock that has stood still only makes this
+        test stricter.
+        """
+        if now() >= self._deadline:
+            return
+        self._missing = loss
+        if self._loss() in (None, RELEASED, CLOSED):
+            self._lose(loss)
 
     def _update(self, state: Message, sent: float) -> None:
         """Apply a response that lists the lease. An old one never shortens it."""

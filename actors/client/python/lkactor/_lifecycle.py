@@ -14,6 +14,7 @@ from contextlib import suppress
 from . import _cleanup, _request, errors
 from ._cleanup import Cleaner
 from ._clock import MAX_WAIT, Flag, Waiter, now
+from ._confirm import apply_close, repeat_releases
 from ._dispatcher import Call, Result
 from ._expiries import Expiries
 from ._keepalive import KeepAliveSender
@@ -45,7 +46,6 @@ class Lifecycle:
         self._open_failure = ""  # why the latest attempt failed
         self._open_error: Exception | None = None
         self._closed = Flag()
-        self._close_response: Message = {}
         self._close_by = math.inf  # when the application stops waiting for _closed
 
     # The application's side
@@ -83,16 +83,15 @@ class Lifecycle:
             self._state.check()
             await wait(self._opened, deadline)
 
-    async def close(self, wait: Waiter) -> Message:
-        """End the session. Return the service's response, or {} if there is none."""
+    async def close(self, wait: Waiter, at_least_until: float = -math.inf) -> None:
+        """End the session, and wait a short time for the service. A later call can shorten the wait."""
         if not self._state.has_threads():
-            return {}
-        self._close_by = min(self._close_by, now() + _cleanup.CLEANUP_TIMEOUT)
+            return
+        self._close_by = min(self._close_by, max(now() + _cleanup.CLEANUP_TIMEOUT, at_least_until))
         self._state.end(CLOSED)
         if self._state.id and self._state.may_wait(wait):
             while not self._closed.is_set() and now() < self._close_by:
                 await wait(self._closed, self._close_by)
-        return self._close_response
 
     # The background thread's side
 
@@ -112,7 +111,7 @@ class Lifecycle:
         if self._watchdog.has_blocks():
             start(self._monitor_last_blocks)
         if not state.stopping:  # a close would pass the locks on while a block still uses them
-            self._close_response = await self._send_close()
+            await self._send_close()
         self._closed.set()
 
     async def _send_open(self, body: Message) -> Result:
@@ -168,7 +167,7 @@ class Lifecycle:
                 return
             await wait_in_background(changed, wake_at)
 
-    async def _send_close(self) -> Message:
+    async def _send_close(self) -> None:
         state = self._state
         state.end(CLOSED)
         requests = state.remaining_requests()
@@ -192,11 +191,12 @@ class Lifecycle:
             for call in calls:
                 with suppress(errors.Error):
                     await state.transport.call(wait_in_background, call, deadline)
+            with suppress(errors.Error):
+                await repeat_releases(state, [r for r in requests if r.succeeded and r.releasing], deadline)
             result = await state.transport.call(wait_in_background, Call("CloseSession", body), deadline)
-            return result.response
+            apply_close(requests, result.response)
         except Exception as e:
             log(logging.WARNING, "session %s could not be closed, and will expire: %r", state.id, e)
-            return {}
 
     def _abandon_calls(self, unused: list[Request]) -> list[Call]:
         """Return the calls that end the unused requests of a session that has ended."""

@@ -1,11 +1,13 @@
 """Recording that the work of a job with once has succeeded, so that later jobs skip it (N14)."""
 
+from collections.abc import Awaitable, Callable
+
 from ._clock import MAX_WAIT, Flag, Waiter, now
 from ._dispatcher import Call
 from ._lease import Lease
 from ._loop import wait_in_background
 from ._transport import Transport
-from .errors import NotRecordedError
+from .errors import LeaseLostError, NotRecordedError
 
 RECORD_TIMEOUT = 30.0
 
@@ -21,9 +23,11 @@ class Record:
         self._cause: Exception | None = None
         self._written = False
 
-    async def send(self, transport: Transport) -> None:
+    async def send(self, transport: Transport, confirm: Callable[[float], Awaitable[None]]) -> None:
+        """Record the value, unless confirm raises an error. confirm receives the deadline."""
         call = Call("MarkDone", {"lock": self._lease.lock, "once": self._value, "token": self._lease.token})
         try:
+            await confirm(self._deadline)
             await transport.call(wait_in_background, call, self._deadline)
             self._written = True
         except Exception as e:
@@ -38,7 +42,9 @@ class Record:
             await wait(self._finished, deadline)
 
     def check(self) -> None:
-        """Raise NotRecordedError unless the call has succeeded."""
+        """Raise LeaseLostError or NotRecordedError unless the call has succeeded."""
+        if isinstance(self._cause, LeaseLostError):
+            raise self._cause
         if not self._written:
             raise NotRecordedError(
                 f"lock {self._lease.lock!r}: the work succeeded, but {self._value!r} could not be recorded, "

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from ._dispatcher import Call
-from ._lease import Cause, Lease, Loss
+from ._lease import REVOKED_BY_FORCE, Cause, Lease, Loss
 from ._lock import Lock
 from ._once import Record
 from ._tasks import Caller
@@ -30,14 +30,27 @@ class Request:
     seq: int = 0  # the number of the acquire within its session
     lease: Lease | None = None
     started: bool = False  # the application has received the lease
+    unconfirmed: bool = False  # it has started, and the service has yet to say if the lease lasted
+    succeeded: bool = False  # its block has ended normally, and needs that confirmation
     done: bool = False  # the request must be canceled, or its lease released
     cleaning: bool = False  # the background thread is canceling or releasing it
+    releasing: bool = False  # that call may have reached the service
     poll: Call | None = None  # the latest call that waits for the grant
-    record: Record | None = None  # with once, after the work has succeeded
+    record: Record | None = None  # with once, the lease is held until this has ended
 
     def lock_of(self, response: Message) -> Lock:
         """Return the lock that the status of a response is about."""
         return self.locks.get(response.get("lock", ""), self.locks[self.lock])
+
+    def confirm(self, loss: Loss | None) -> None:
+        """Record that the lease has lasted, or why it is missing. Only the first response counts."""
+        if self.lease and self.unconfirmed and loss:
+            self.lease._was_missing(loss)
+        self.unconfirmed = False
+
+    def confirm_release(self, response: Message) -> None:
+        """Apply the response to clean_up_call."""
+        self.confirm(None if response.get("released") else REVOKED_BY_FORCE)
 
     def clean_up_call(self) -> Call:
         """Return the call that releases the lease, or else cancels the acquire.

@@ -16,7 +16,7 @@ from . import _request, errors
 from ._clock import Flag, Waiter, now, wait_in_asyncio
 from ._dispatcher import Call, Result
 from ._keepalive_record import KeepAliveRecord
-from ._lease import CLOSED, RELEASED, REVOKED_BY_FORCE, Cause, Lease, Loss, leases_by_token
+from ._lease import CLOSED, RELEASED, REVOKED_BY_FORCE, SESSION_GONE, Cause, Lease, Loss, leases_by_token
 from ._lock import Lock
 from ._log import log
 from ._loop import in_background, wait_in_background
@@ -304,8 +304,17 @@ class SessionState:
             with self._stop_calls.calling(call.finished.set):
                 return await self.transport.call(wait, call, deadline, self.check)
         except errors.SessionEndedError:
-            self.end(Loss(Cause.SESSION_ENDED, "the session has ended"))
+            self._end_as_gone()
             raise
+
+    def _end_as_gone(self) -> None:
+        """End a session that the service no longer has."""
+        with self._mutex:
+            # After the end, the client's own close may have overtaken the call.
+            if not self.ended and self.has_threads():
+                for request in self._requests:
+                    request.confirm(SESSION_GONE)
+            self.end(Loss(Cause.SESSION_ENDED, "the session has ended"))
 
     def has_threads(self) -> bool:
         """Return False after a fork or during shutdown, when the mutex may be locked forever."""

@@ -1,30 +1,44 @@
 """The threads, greenlets and asyncio tasks that use locks.
 
 This module identifies a caller, so that the client can tell when one would wait for itself. It also
-cancels a task that has lost a lease.
+cancels a task that has lost a lease, and keeps canceled work from counting as a success.
 """
 
 import math
 import os
 import sys
 import threading
-from collections.abc import Iterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
+from dataclasses import dataclass
 from types import FrameType
 from typing import Any, NamedTuple
 from weakref import WeakKeyDictionary, ref
 
 from . import _native
+from ._block import scope
 from ._clock import Flag, Waiter, in_loop, until, wait_in_asyncio
 from ._lease import Cause, Lease, unreleased
+from ._lock import Lock
+from .errors import NotRecordedError
+
+
+@dataclass
+class _OpenBlock:
+    """A block or a session, as the code and the tasks inside it see it."""
+
+    ended: bool = False
+    # A loss that an inner block had to raise as CancelledError, which a TaskGroup ignores.
+    hidden_loss: Exception | None = None
+
 
 # This gives each thread an identity. A thread's number would be reused after it has ended.
 _thread_locals = threading.local()
 # A thread, and an identity for the context in which that thread runs.
 _context: ContextVar[tuple[object, object]] = ContextVar("lkactor", default=(None, None))
-# A flag for each block that a context was in, which is set when the block ends.
-_enclosing: ContextVar[tuple[Flag, ...]] = ContextVar("lkactor blocks", default=())
+# The blocks that a context was in, with the innermost last.
+_enclosing: ContextVar[tuple[_OpenBlock, ...]] = ContextVar("lkactor blocks", default=())
 # For each task, the number of its open blocks that have canceled it.
 _losses: WeakKeyDictionary[Any, int] = WeakKeyDictionary()
 
@@ -98,14 +112,30 @@ def parent_sessions() -> list[str]:
 
 @contextmanager
 def enclosing() -> Iterator[None]:
-    """Make the jobs in a with block count as nested, even in the tasks that it creates."""
-    ended = Flag()
+    """Make the jobs in a with block count as nested, even in the tasks that it creates.
+
+    If the block ends normally although a cancellation has hidden such a job's loss, raise the loss.
+    """
+    block = _OpenBlock()
     try:
         # The variable is never reset, because a block can end in another context.
-        _enclosing.set((*_open_blocks(), ended))
+        _enclosing.set((*_open_blocks(), block))
         yield
+    except BaseException as e:
+        block.ended = True
+        if block.hidden_loss and not isinstance(e, Exception):  # it may be a cancellation
+            _hide_loss(block.hidden_loss)
+        raise
     finally:
-        ended.set()
+        block.ended = True
+    if block.hidden_loss:
+        raise block.hidden_loss
+
+
+def _hide_loss(error: Exception) -> None:
+    """Leave it to the innermost open block to report a loss."""
+    for block in _open_blocks()[-1:]:
+        block.hidden_loss = block.hidden_loss or error
 
 
 def is_nested() -> bool:
@@ -113,8 +143,8 @@ def is_nested() -> bool:
     return bool(_open_blocks() or parent_sessions())
 
 
-def _open_blocks() -> list[Flag]:
-    return [ended for ended in _enclosing.get() if not ended.is_set()]
+def _open_blocks() -> list[_OpenBlock]:
+    return [block for block in _enclosing.get() if not block.ended]
 
 
 def _current_call(thread: object) -> object:
@@ -152,6 +182,33 @@ def _current_task() -> Any:
 def _cancellations(task: Any) -> int:
     """Return how many requests to cancel a task are open. On Python 3.10, only losses count."""
     return int(task.cancelling()) if hasattr(task, "cancelling") else _losses.get(task, 0)
+
+
+@scope
+async def refuse_canceled_work(wait: Waiter, lock: Lock) -> AsyncIterator[None]:
+    """Fail a block with once if its task was canceled, because its work may be incomplete.
+
+    Under asyncio.run, for example, Ctrl-C ends a subprocess immediately, but the task notices only
+    at its next await.
+    """
+    task = _current_task()
+    if task is None:
+        yield
+        return
+    earlier_cancellations = _cancellations(task)
+    suspended = Flag()
+    task.get_loop().call_soon(suspended.set)
+    yield
+    if wait is wait_in_asyncio:
+        await sys.modules["asyncio"].sleep(0)  # raises a cancellation that is pending
+    # Before Python 3.13, TaskGroup and some libraries cancel a healthy task without taking that
+    # back. They cannot have done so if the task has never awaited anything.
+    count_is_reliable = sys.version_info >= (3, 13) or not suspended.is_set()
+    if count_is_reliable and _cancellations(task) > earlier_cancellations:
+        raise NotRecordedError(
+            f"lock {lock.name!r}: {lock.once!r} was not recorded, because the task was canceled and its work may "
+            "be incomplete; if the block has handled that cancellation, call uncancel() on the task"
+        )
 
 
 @contextmanager
@@ -201,10 +258,13 @@ def cancel_on_loss(leases: list[Lease]) -> Iterator[None]:
                 task.uncancel()
     if canceled is None:
         return
-    if not lost or _cancellations(task) > earlier_cancellations:
+    if not lost:
         raise canceled
     loss = lost[0]._loss()
     assert loss is not None
-    if loss.cause is Cause.DEADLOCK and loss.error:
-        raise loss.error from canceled  # as the inner acquire would have, so that the caller retries
-    raise lost[0]._error(loss) from (loss.error or canceled)
+    # A victim gets the error that the inner acquire would have raised, so that the caller retries.
+    error = loss.error if loss.cause is Cause.DEADLOCK and loss.error else lost[0]._error(loss)
+    if _cancellations(task) > earlier_cancellations:
+        _hide_loss(error)
+        raise canceled
+    raise error from (canceled if error is loss.error else loss.error or canceled)

@@ -104,7 +104,7 @@ class AlreadyDoneError(Error):
 
 
 class NotRecordedError(Error):
-    """The work of a job with once succeeded, but the service may not know, so it may run again."""
+    """A block with once ended normally, but may run again: the record failed, or its task was canceled."""
 
 
 class AlreadyHeldError(Error):

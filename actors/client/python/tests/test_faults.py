@@ -141,7 +141,8 @@ def test_next_acquire_waits_for_release(proxy, proxied, monkeypatch):
     monkeypatch.setattr("lkactor._cleanup.CLEANUP_TIMEOUT", 0)
     proxy.faults["Release"] = lose_request
     with proxied.session() as session:
-        token(session, "a")
+        with pytest.raises(KeyError), session.lock("a"):
+            raise KeyError  # a success would wait for its release
         again = background(token, session, "a")
         eventually(lambda: proxy.calls.count("Release") > 3)
         proxy.faults.clear()

@@ -128,7 +128,7 @@ def test_once_keeps_the_last_thousand_values(client):
 
 
 def test_a_stalled_job_cannot_record_after_its_successor(server, client):
-    with pytest.raises(lkactor.NotRecordedError, match="succeeded.*may be repeated.*stale token"):
+    with pytest.raises(lkactor.LeaseLostError, match="revoked by force"):
         with client.lock("a", once="v") as lease:
             server.revoke(lease, force=True)
             assert outcome(client, once="later") == "ran"
