@@ -29,6 +29,16 @@ func TestWholeGroupGetsSIGTERMWithoutPS(t *testing.T) {
 	})
 }
 
+func TestLeftoversThatPSMissesMayBeWorking(t *testing.T) {
+	ps := func(script string) string {
+		return `export LEFTOVER_WAIT=1ms GRACE=100ms; printf '#!/bin/sh\n` + script + `' >ps; chmod +x ps; PATH=$PWD:$PATH`
+	}
+	runScenarios(t, []scenario{
+		{name: "ps fails", setup: ps("exit 1"), script: blocked, want: "code 0, cut short"},
+		{name: "ps omits them", setup: ps("echo 1 0 1 init"), script: blocked, want: "code 0, cut short"},
+	})
+}
+
 // The shell would not notice that the job has stopped, so the guard resumes it.
 func TestJobIsResumedAfterCtrlZ(t *testing.T) {
 	runScenarios(t, []scenario{{name: "SIGTSTP", script: `kill -TSTP $$; exit 3`, want: "code 3"}})

@@ -52,7 +52,8 @@ supervised() { trap ': >forwarded' USR1; kill -USR1 $WRAPPER; await forwarded; }
 
 // wrapperMain runs a script as a job, and prints the result. $WRAPPER is its process ID. If $GRACE
 // is set, the job has that grace period instead of a lease. Its locks are lost once the file "lost"
-// exists. $LEFTOVER_WAIT sets Job.LeftoverWait.
+// exists. It creates the file "signaled" when it has received SIGTERM. $LEFTOVER_WAIT sets
+// Job.LeftoverWait.
 func wrapperMain(script string) {
 	deadline := Now() + time.Hour
 	var previous time.Duration
@@ -84,7 +85,11 @@ func wrapperMain(script string) {
 		job = Job{Args: job.Args, Env: job.Env, Lost: lost, Grace: grace}
 	}
 	job.LeftoverWait, _ = time.ParseDuration(os.Getenv("LEFTOVER_WAIT"))
-	result, err := job.Run(CatchSignals(context.Background()))
+	ctx, signals := CatchSignals(context.Background())
+	signaled, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	defer stop()
+	defer context.AfterFunc(signaled, func() { _ = os.WriteFile("signaled", nil, 0o600) })()
+	result, err := job.Run(ctx, signals)
 	if err != nil {
 		panic(err)
 	}

@@ -4,6 +4,7 @@ package guard
 
 import (
 	"os/exec"
+	"strings"
 	"testing"
 )
 
@@ -29,7 +30,7 @@ func needPerl(t *testing.T) {
 func TestGuardWaitsForLeftoversThatWork(t *testing.T) {
 	const patient = "export LEFTOVER_WAIT=1h"
 	runScenarios(t, []scenario{
-		{name: "finished", setup: patient, script: `(sleep 2.5; echo end) &`, want: "end; code 0"},
+		{name: "finished", setup: patient, script: `(sleep 2.5 && echo end) &`, want: "end; code 0"},
 		{name: "no lease", setup: patient + " GRACE=1s", script: `(sleep 2.5; echo end) &`, want: "end; code 0"},
 		{
 			name:   "successors",
@@ -62,7 +63,7 @@ func TestSignalOrLossEndsTheWaitForLeftovers(t *testing.T) {
 		{
 			name:   "signal that ends the leftover too",
 			setup:  patient,
-			script: leftover("kill $WRAPPER; exit"),
+			script: leftover("kill $WRAPPER; await signaled; exit"),
 			want:   "code 0, cut short",
 		},
 		{
@@ -94,6 +95,13 @@ func TestDaemonIsNotAwaited(t *testing.T) {
 			script: daemon + `daemon=$!; await ready; (sleep 2.5; kill -0 $daemon && echo alive) &`,
 			want:   "alive; code 0",
 		},
+		{
+			name:  "signal after the work",
+			setup: "export LEFTOVER_WAIT=1h",
+			script: setsid + `sh -c 'trap "kill $WRAPPER" TERM; : >ready; ` +
+				`while [ ! -e signaled ] && kill -0 $WRAPPER; do sleep 0.05; done' >/dev/null 2>&1 & await ready`,
+			want: "code 0",
+		},
 	})
 }
 
@@ -103,6 +111,11 @@ func TestOtherProcessGroupsBelongToTheJob(t *testing.T) {
 	const child = setpgid + `sh -c 'trap "$0" TERM; : >ready; for i in 1 2 3 4 5; do sleep 4 & wait; done; echo survived' `
 	runScenarios(t, []scenario{
 		{name: "SIGTERM", script: child + `'echo TERM; exit' & await ready; left 19m; wait`, want: "TERM; code 143, lost"},
+		{
+			name:   "daemon with a parent",
+			script: strings.Replace(child, setpgid, setsid, 1) + `'echo TERM; exit' & await ready; left 19m; wait`,
+			want:   "TERM; code 143, lost",
+		},
 		{name: "SIGKILL", script: child + `'' & await ready; left 9m; wait`, want: "code 137, lost"},
 		{name: "orphan", script: `(` + child + `'' &); await ready; left 9m; idle`, want: "code 137, lost"},
 		{name: "killed guard", script: child + `'' & await ready; supervised; kill -KILL $PPID; idle`, want: "code 137"},
