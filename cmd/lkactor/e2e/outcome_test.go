@@ -17,7 +17,7 @@ func TestOutcomesOfRun(t *testing.T) {
 		"failed": func(sh *shell) { sh.run(run+"-- sh -c 'echo ran; exit 3'", 3, "^ran\n$") },
 		"skipped": func(sh *shell) {
 			sh.run(run+"--once v -- true", 0, "^$")
-			sh.run(run+"--once v -- echo ran", 0, "^$")
+			sh.run(run+"--once v -- echo ran", 0, "^lkactor: .*skipped, already done.*\n$")
 		},
 		"replaced": func(sh *shell) {
 			sh.run(run+"--latest 2 -- true", 0, "^$")

@@ -318,13 +318,14 @@ func killAtStep(sh *shell, c *client.Client, address string, step int, arrives b
 	}
 	// The second retry never runs. The first must run unless the victim may have recorded its success.
 	retry := fmt.Sprintf("lkactor run --lock a --once '%s' -- echo ran\n", value)
-	want := "^ran\n$"
+	const skipped = "lkactor: .*skipped, already done.*\n"
+	first := "ran\n"
 	if !killed {
-		want = "^$"
+		first = skipped
 	} else if started() == "true" {
-		want = "^(ran\n)?$"
+		first += "|" + skipped
 	}
-	sh.run(retry+retry, 0, want)
+	sh.run(retry+retry, 0, "^("+first+")"+skipped+"$")
 	return killed
 }
 
