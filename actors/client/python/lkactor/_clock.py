@@ -37,6 +37,11 @@ def now() -> float:
     return time.monotonic()
 
 
+def wall_clock_offset() -> float:
+    """Return how far the wall clock is ahead of now. It grows in a sleep that now does not count."""
+    return time.time_ns() / 1e9 - now()  # the application's tests often mock time.time
+
+
 def until(deadline: float) -> float:
     """Return how long to wait before checking the deadline again."""
     return min(max(deadline - now(), 0), MAX_WAIT)

@@ -10,7 +10,7 @@ import math
 from collections.abc import Collection
 
 from ._dispatcher import Call
-from ._lease import REVOKED_BY_FORCE, SESSION_GONE, leases_by_token
+from ._lease import OVERSLEPT, REVOKED_BY_FORCE, SESSION_GONE, leases_by_token
 from ._loop import wait_in_background
 from ._request import Request
 from ._session_state import SessionState
@@ -24,11 +24,13 @@ def last_deadline(requests: Collection[Request]) -> float:
 
 
 def check_confirmed(requests: Collection[Request]) -> None:
-    """Raise LeaseLostError if the service has revealed that one of the leases had ended early."""
+    """Raise LeaseLostError if a lease had ended early, as the service or else the wall clock says."""
     for request in requests:
         lease = request.lease
         if lease and lease._missing:
             raise lease._error(lease._missing)
+        if lease and lease._overslept and request.unconfirmed:
+            raise lease._error(OVERSLEPT)
 
 
 async def repeat_releases(state: SessionState, requests: Collection[Request], deadline: float) -> None:
@@ -65,9 +67,9 @@ async def confirm_now(
 ) -> None:
     """Confirm the leases of a block without releasing them, or raise LeaseLostError.
 
-    released has the requests that the block has released early. enclosing has those of the blocks
-    around it, whose work goes on. Other errors mean that the service could not be asked. This runs
-    on the background thread.
+    enclosing has the requests of the blocks around it, whose work goes on. released has those of
+    either kind that the block has released early. Other errors mean that the service could not be
+    asked. This runs on the background thread.
     """
     await state.wait_until_forgotten(wait_in_background, released, deadline)
     await repeat_releases(state, released, deadline)

@@ -14,7 +14,7 @@ import threading
 from collections.abc import Callable
 from typing import NamedTuple, NoReturn
 
-from ._clock import Flag, Waiter, now, run, wait_blocking
+from ._clock import Flag, Waiter, now, run, wait_blocking, wall_clock_offset
 from ._keepalive_record import KeepAliveRecord
 from ._log import log
 from ._wire import Message, parse_duration
@@ -46,6 +46,7 @@ SESSION_GONE = Loss(
     Cause.SESSION_ENDED,
     "the session has ended: an operator used force, the service lost its state, or this machine was paused",
 )
+OVERSLEPT = Loss(Cause.EXPIRED, "the lease expired while this machine was asleep, according to the wall clock")
 LOOP_CLOSED = Loss(Cause.ABANDONED, "the event loop of its task was closed")
 CLOSED = Loss(Cause.FINISHED, "the session was closed")
 RELEASED = Loss(Cause.FINISHED, "the lease was released")
@@ -82,6 +83,8 @@ class Lease:
         self._missing: Loss | None = None  # why the service lacked the lease before its deadline
         self._stopped_at = math.inf
         self._deadline = _local_deadline(granted, sent)
+        self._wall_deadline = self._deadline + wall_clock_offset()
+        self._overslept = False  # only the wall clock had reached the deadline when the work ended
         self._warned: set[Cause] = set()  # shared by the leases of a set, which may be thousands
         # None for Client.lock, which releases only when its block ends
         self._release: Callable[[], None] | None = None
@@ -166,6 +169,15 @@ class Lease:
             self._warned.add(loss.cause)
             log(logging.WARNING, "%s", self._error(loss))
 
+    def _end_work(self) -> None:
+        """Note whether the lease has expired in a sleep that only the wall clock shows.
+
+        A virtual machine on a laptop sleeps like that. The wall clock can also be set, so it counts
+        only if the service does not confirm the lease.
+        """
+        if not self._loss():
+            self._overslept = now() + wall_clock_offset() >= self._wall_deadline
+
     def _was_missing(self, loss: Loss) -> None:
         """Record that the service no longer has the lease.
 
@@ -173,7 +185,7 @@ class Lease:
         the deadline it cannot have, so it was lost. A clock that has stood still only makes this
         test stricter.
         """
-        if now() >= self._deadline:
+        if now() >= self._deadline and not self._overslept:
             return
         self._missing = loss
         if self._loss() in (None, RELEASED, CLOSED):
@@ -181,8 +193,10 @@ class Lease:
 
     def _update(self, state: Message, sent: float) -> None:
         """Apply a response that lists the lease. An old one never shortens it."""
-        if not self._loss():
-            self._deadline = max(self._deadline, _local_deadline(state, sent))
+        deadline = _local_deadline(state, sent)
+        if not self._loss() and deadline > self._deadline:
+            self._deadline = deadline
+            self._wall_deadline = deadline + wall_clock_offset()
         if state.get("revoked"):
             self._stop(REVOKED)
 

@@ -46,7 +46,7 @@ class Lifecycle:
         self._open_failure = ""  # why the latest attempt failed
         self._open_error: Exception | None = None
         self._closed = Flag()
-        self._close_by = math.inf  # when the application stops waiting for _closed
+        self._close_by = math.inf  # when the application stops waiting for _closed, except after a success
 
     # The application's side
 
@@ -84,14 +84,15 @@ class Lifecycle:
             await wait(self._opened, deadline)
 
     async def close(self, wait: Waiter, at_least_until: float = -math.inf) -> None:
-        """End the session, and wait a short time for the service. A later call can shorten the wait."""
+        """End the session, and wait a short time for the service. All calls share that time."""
         if not self._state.has_threads():
             return
-        self._close_by = min(self._close_by, max(now() + _cleanup.CLEANUP_TIMEOUT, at_least_until))
+        self._close_by = min(self._close_by, now() + _cleanup.CLEANUP_TIMEOUT)
+        deadline = max(self._close_by, at_least_until)
         self._state.end(CLOSED)
         if self._state.id and self._state.may_wait(wait):
-            while not self._closed.is_set() and now() < self._close_by:
-                await wait(self._closed, self._close_by)
+            while not self._closed.is_set() and now() < deadline:
+                await wait(self._closed, deadline)
 
     # The background thread's side
 

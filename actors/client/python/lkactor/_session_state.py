@@ -248,6 +248,8 @@ class SessionState:
                     lease._update(state, result.sent)
                 elif decided:
                     lease._stop(REVOKED_BY_FORCE)
+                    if not request.releasing:
+                        request.confirm(REVOKED_BY_FORCE)
 
     # The end of the session
 

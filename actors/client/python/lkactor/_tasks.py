@@ -184,6 +184,11 @@ def _cancellations(task: Any) -> int:
     return int(task.cancelling()) if hasattr(task, "cancelling") else _losses.get(task, 0)
 
 
+def _other_cancellations(task: Any) -> int:
+    """Return how many of a task's open cancellations are not due to losses."""
+    return _cancellations(task) - _losses.get(task, 0)
+
+
 @scope
 async def refuse_canceled_work(wait: Waiter, lock: Lock) -> AsyncIterator[None]:
     """Fail a block with once if its task was canceled, because its work may be incomplete.
@@ -218,16 +223,20 @@ def cancel_on_loss(leases: list[Lease]) -> Iterator[None]:
 
     task = _current_task()
     earlier_cancellations = _cancellations(task)
+    earlier_others = _other_cancellations(task)
+    canceled_before_loss = False
     lost: list[Lease] = []
     inside = True
     timer: asyncio.Handle
 
     def check() -> None:
+        nonlocal canceled_before_loss
         if not inside or lost:
             return
         # Filter out released leases last, because another thread may release one at any moment.
         lost.extend(unreleased([lease for lease in leases if lease._loss()]))
         if lost:
+            canceled_before_loss = _other_cancellations(task) > earlier_others
             _losses[task] = _losses.get(task, 0) + 1
             task.cancel(f"lock {lost[0].lock!r} was lost")
 
@@ -265,6 +274,9 @@ def cancel_on_loss(leases: list[Lease]) -> Iterator[None]:
     # A victim gets the error that the inner acquire would have raised, so that the caller retries.
     error = loss.error if loss.cause is Cause.DEADLOCK and loss.error else lost[0]._error(loss)
     if _cancellations(task) > earlier_cancellations:
-        _hide_loss(error)
+        # An earlier cancellation may be a leftover that no code expects. The sender of a later one,
+        # such as a TaskGroup that has failed, knows that the work is unfinished and may repeat it.
+        if canceled_before_loss:
+            _hide_loss(error)
         raise canceled
     raise error from (canceled if error is loss.error else loss.error or canceled)

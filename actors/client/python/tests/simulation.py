@@ -87,6 +87,7 @@ class Simulation:
         hosts: Further addresses, each with the member that it leads to whatever the port.
         buffering: A proxy holds each response back until it is complete.
         dial_time: How long it takes to connect.
+        slept: The seconds that only the wall clock has counted.
         jitter: Where in its range each random number is, from 0 to 1.
     """
 
@@ -104,6 +105,7 @@ class Simulation:
         self.lookups = []  # the members, in order
         self.jitter = 0
         self.time = 0.0
+        self.slept = 0
         self.posts = []
         self.connections = []
         self.changed = Flag()
@@ -116,6 +118,7 @@ class Simulation:
         self._loop._running = True  # so that it starts no thread
 
         boot_clock = SimpleNamespace(CLOCK_BOOTTIME=None, clock_gettime=lambda _: START + self.time)
+        boot_clock.time_ns = lambda: 1e9 * (self.time + self.slept)
         random = SimpleNamespace(shuffle=len, uniform=lambda low, high: low + self.jitter * (high - low))
         monkeypatch.setattr(simulated._clock, "time", boot_clock)
         monkeypatch.setattr(Flag, "block", lambda flag, seconds: self.run(seconds, flag.is_set))

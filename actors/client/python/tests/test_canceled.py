@@ -43,6 +43,35 @@ def test_loss_that_a_task_group_ignores_fails_the_enclosing_block(client: Client
     assert not recorded(client)
 
 
+@needs_task_groups
+def test_losses_that_a_task_group_has_reported_do_not_fail_a_successful_retry(client: Client) -> None:
+    leases = []
+
+    async def child(name: str, cleanup: float, all_hold: "asyncio.Barrier") -> None:
+        async with client.lock(name) as outer, client.lock(f"{name}/inner") as inner:
+            leases.extend([outer, inner])
+            try:
+                await all_hold.wait()
+                await asyncio.sleep(TIMEOUT)
+            finally:
+                await asyncio.sleep(cleanup)  # during which the group cancels the slower child
+
+    async def main() -> None:
+        all_hold = asyncio.Barrier(3)
+        async with client.lock("a", once="v"):
+            with pytest.raises(ExceptionGroup) as failure:
+                async with asyncio.TaskGroup() as group:
+                    group.create_task(child("b", 0, all_hold))
+                    group.create_task(child("c", TIMEOUT, all_hold))
+                    await all_hold.wait()
+                    for lease in leases:
+                        lease.lost.set()
+            assert failure.group_contains(LeaseLostError)
+
+    asyncio.run(main())
+    assert recorded(client)
+
+
 def test_pending_cancellation_prevents_the_record(client: Client) -> None:
     async def main() -> None:
         async with client.lock("a", once="v"):

@@ -56,6 +56,13 @@ def once_in_another_block(client: Client, name: str, work: Work) -> None:
         work()
 
 
+def once_that_releases_the_outer_lock(client: Client, name: str, work: Work) -> None:
+    with client.session() as session, session.lock(name) as lease, session.lock(f"{name}/record", once="v"):
+        work()
+        with suppress(LeaseLostError):
+            lease.release()
+
+
 async def async_plain(client: Client, name: str, work: Work) -> None:
     async with client.lock(name):
         work()
@@ -83,6 +90,12 @@ async def async_once_with_release(client: Client, name: str, work: Work) -> None
         leases[name].release()
 
 
+async def async_once_that_releases_the_outer_lock(client: Client, name: str, work: Work) -> None:
+    async with client.session() as session, session.lock(name) as lease, session.lock(f"{name}/record", once="v"):
+        work()
+        lease.release()
+
+
 JOBS = [
     plain,
     in_session,
@@ -91,11 +104,13 @@ JOBS = [
     once,
     once_with_another_lock,
     once_in_another_block,
+    once_that_releases_the_outer_lock,
     async_plain,
     async_in_session,
     async_release,
     async_once,
     async_once_with_release,
+    async_once_that_releases_the_outer_lock,
 ]
 NAMES = [job.__name__ for job in JOBS]  # each job's lock has its name
 
@@ -228,6 +243,58 @@ def test_success_waits_for_a_loss_that_is_revealed_late(sim: Simulation, job: Ca
     pytest.raises(LeaseLostError, job, sim.client(), "a", work).match("revoked by force")
 
 
+@pytest.mark.parametrize("job", [plain, in_session, ignores_its_release, without_block, once])
+@pytest.mark.parametrize("outage", [20, NEVER])
+def test_wall_clock_reveals_a_sleep_if_the_service_is_late(
+    sim: Simulation, job: Callable[..., None], outage: float
+) -> None:
+    def work() -> None:
+        sim.slept = 3600
+        sim.leases.clear()
+        sim.down.add("a")
+        sim.after(outage, sim.down.clear)
+
+    pytest.raises(LeaseLostError, job, sim.client(), "a", work)
+    assert not sim.bodies("MarkDone")
+
+
+@pytest.mark.parametrize("job", [plain, in_session, ignores_its_release, without_block, once])
+def test_wall_clock_does_not_count_against_a_confirmation(sim: Simulation, job: Callable[..., None]) -> None:
+    job(sim.client(), "a", lambda: setattr(sim, "slept", 3600))
+    assert sim.time == about(0)
+
+
+@pytest.mark.parametrize("job", [plain, in_session, without_block, once])
+def test_lease_that_expires_in_an_outage_after_the_work_is_no_loss(sim: Simulation, job: Callable[..., None]) -> None:
+    def work() -> None:
+        sim.slept = 3600  # the clock is set, but keepalives go on
+        sim.run(60)
+        sim.down.add("a")
+        sim.after(16, sim.leases.clear)
+        sim.after(17, sim.down.clear)
+
+    job(sim.client(), "a", work)
+    assert len(sim.bodies("MarkDone")) == (job is once)
+
+
+def test_keepalive_reveals_a_loss_while_once_awaits_its_confirmation(sim: Simulation) -> None:
+    with pytest.raises(LeaseLostError, match="revoked by force"), sim.client().lock("a", once="v"):
+        sim.leases.clear()
+        sim.script["KeepAlive"] = [Late(0.5)]
+        sim.always["KeepAlive"] = Late(NEVER)
+        sim.run(5.1)  # the regular keepalive is under way
+    assert not sim.bodies("MarkDone")
+
+
+def test_close_by_another_thread_does_not_shorten_the_wait_for_the_confirmation(sim: Simulation) -> None:
+    with sim.client().session() as session:
+        with pytest.raises(LeaseLostError, match="revoked by force"), session.lock("a"):
+            sim.leases.clear()
+            sim.down.add("a")
+            sim.after(1, lambda: simulated._loop.start(session._lifecycle.close, simulated._loop.wait_in_background))
+            sim.after(10, sim.down.clear)
+
+
 def test_keepalive_that_finds_the_session_gone_after_the_work_is_a_loss(sim: Simulation) -> None:
     sim.always["Release"] = Late(NEVER)
     sim.always["KeepAlive"] = Reject("SESSION_NOT_FOUND")
@@ -243,6 +310,63 @@ def test_close_of_a_shared_session_repeats_the_release_that_it_interrupts(sim: S
         with suppress() if released else pytest.raises(LeaseLostError), session.lock("a"):
             sim.after(0.1, lambda: session._state.end(simulated._lease.CLOSED))  # as another thread would
     assert len(sim.bodies("Release")) == 2
+
+
+def test_keepalive_that_overtakes_the_response_to_a_release_is_no_loss(sim: Simulation) -> None:
+    sim.script["Release"] = [Late(0.4)]
+    with sim.client().session() as session, session.lock("a"):
+        sim.run(4.8)
+    assert sim.times("Release")[0] < sim.times("KeepAlive")[0] < sim.time
+
+
+def test_close_says_nothing_about_a_lease_that_may_have_been_released(sim: Simulation) -> None:
+    sim.script["Release"] = [Late(NEVER), Reject("PERMISSION_DENIED")]
+    with sim.client().session() as session, session.lock("a"):
+        sim.after(0.1, lambda: session._state.end(simulated._lease.CLOSED))
+    assert len(sim.bodies("Release")) == 2
+    assert sim.bodies("CloseSession")
+
+
+def test_close_that_finds_the_session_gone_says_so(sim: Simulation) -> None:
+    sim.script["CloseSession"] = [{"closed": False}]
+    pytest.raises(LeaseLostError, plain, sim.client(), "a", lambda: None).match("this machine was paused")
+
+
+@pytest.mark.parametrize("value", [None, "v"])
+def test_end_waits_for_an_early_release_that_is_being_retried(sim: Simulation, value: str | None) -> None:
+    sim.script["Release"] = [Reject("PERMISSION_DENIED")] * 8 + [{"released": False}]
+    with pytest.raises(LeaseLostError), sim.client().lock_all(["a", simulated.Lock("b", once=value)]) as leases:
+        leases["a"].release()
+    assert not sim.bodies("MarkDone")
+
+
+def test_once_repeats_an_early_release_that_the_close_interrupts(sim: Simulation) -> None:
+    sim.always["Release"] = Reject("PERMISSION_DENIED")
+    with sim.client().session() as session:
+        with pytest.raises(LeaseLostError), session.lock_all(["a", simulated.Lock("b", once="v")]) as leases:
+            leases["a"].release()
+            sim.after(0.1, lambda: sim.always.update(Release={"released": False}))
+            sim.after(0.2, lambda: session._state.end(simulated._lease.CLOSED))
+    assert not sim.bodies("MarkDone")
+
+
+def test_known_loss_of_an_enclosing_block_prevents_the_record(sim: Simulation) -> None:
+    with pytest.raises(LeaseLostError), sim.client().session() as session, session.lock("a") as outer:
+        with session.lock("b", once="v"):
+            outer.lost.set()
+    assert not sim.bodies("MarkDone")
+
+
+def test_loss_of_another_thread_in_the_session_does_not_prevent_the_record(client: Client) -> None:
+    with client.session() as session, pytest.raises(LeaseLostError), session.lock("a") as lease:
+        lease.lost.set()
+
+        def job() -> None:
+            with session.lock("b", once="v"):
+                pass
+
+        background(job).result(TIMEOUT)
+    assert client.read("b", "lkactor.once")
 
 
 def test_interrupt_ends_the_wait_for_the_confirmation(sim: Simulation, monkeypatch: pytest.MonkeyPatch) -> None:
