@@ -62,7 +62,7 @@ func checkOnActors(t *testing.T, log []*pb.Command) error {
 		var got outcome
 		cmd := adapt(generated, ids)
 		if cmd.GetRequest() != nil {
-			got.response = withoutRepetition(cmd, allPages(cmd, send), originals)
+			got.response = allPages(cmd, send)
 		} else {
 			err := j.inject(cmd)
 			if err != nil {
@@ -79,8 +79,15 @@ func checkOnActors(t *testing.T, log []*pb.Command) error {
 		got.revision = page.GetRevision()
 		synctest.Wait()
 
-		if err := checkResponse(model, cmd, got); err != nil {
+		want := model.Apply(cmd)
+		if key := endingKey(cmd); originals[key] != nil {
+			if !proto.Equal(got.response, originals[key]) {
+				return fmt.Errorf("command %d:\n got %v\nwant %v", i, got.response, originals[key])
+			}
+		} else if err := checkResponse(model, cmd, want, got); err != nil {
 			return fmt.Errorf("command %d: %w", i, err)
+		} else if want.GetCloseSession().GetClosed() || want.GetRelease().GetReleased() {
+			originals[key] = got.response
 		}
 		if err := compareEvents(got.events, j.events(revision)); err != nil {
 			return fmt.Errorf("command %d: %w", i, err)
@@ -95,26 +102,16 @@ func checkOnActors(t *testing.T, log []*pb.Command) error {
 	return nil
 }
 
-// withoutRepetition returns what the machine has responded to cmd. The sequencer replaces that with
-// the original's response if cmd is a duplicate of a close or a release (N3).
-func withoutRepetition(cmd *pb.Command, resp *pb.Response, originals map[string]*pb.Response) *pb.Response {
-	var key string
-	var empty pb.Response
-	switch req := cmd.GetRequest(); {
-	case resp.GetCloseSession().GetClosed():
-		key = fmt.Sprintln(cmd.User, req.GetCloseSession().SessionId)
-		empty.Result = &pb.Response_CloseSession{CloseSession: &pb.CloseSessionResponse{}}
-	case resp.GetRelease().GetReleased():
-		key = fmt.Sprintln(cmd.User, req.GetRelease().SessionId, req.GetRelease().Lock, req.GetRelease().Token)
-		empty.Result = &pb.Response_Release{Release: &pb.ReleaseResponse{}}
-	default:
-		return resp
+// endingKey identifies a close or a release, and is empty for other commands. A duplicate gets the
+// original's response, which the model does not remember (N3).
+func endingKey(cmd *pb.Command) string {
+	switch op := cmd.GetRequest().GetOp().(type) {
+	case *pb.Request_CloseSession:
+		return fmt.Sprintln(cmd.User, op.CloseSession.SessionId)
+	case *pb.Request_Release:
+		return fmt.Sprintln(cmd.User, op.Release.SessionId, op.Release.Lock, op.Release.Token)
 	}
-	if proto.Equal(resp, originals[key]) {
-		return &empty
-	}
-	originals[key] = proto.CloneOf(resp)
-	return resp
+	return ""
 }
 
 // adapt returns a copy of cmd that uses the engine's session IDs and is never parked. A set keeps

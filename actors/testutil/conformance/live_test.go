@@ -34,7 +34,7 @@ func TestLiveMatchesModel(t *testing.T) {
 		for i, cmd := range log {
 			got := engine.apply(cmd)
 			countOutcome(reached, got)
-			if err := checkResponse(model, cmd, got); err != nil {
+			if err := checkResponse(model, cmd, model.Apply(cmd), got); err != nil {
 				return fmt.Errorf("command %d: %w", i, err)
 			}
 			if err := state.apply(model, got.events); err != nil {
@@ -126,10 +126,10 @@ func allPages(cmd *pb.Command, apply func(*pb.Command) *pb.Response) *pb.Respons
 	return resp
 }
 
-// checkResponse applies cmd to the model and compares the responses. The model omits error
+// checkResponse compares the response to cmd with the model's, which is want. The model omits error
 // messages, cycles and revisions, so those are taken from got. Cycles are validated separately.
-func checkResponse(model *reference.Live, cmd *pb.Command, got outcome) error {
-	want := proto.CloneOf(model.Apply(cmd))
+func checkResponse(model *reference.Live, cmd *pb.Command, want *pb.Response, got outcome) error {
+	want = proto.CloneOf(want)
 	if e := want.GetError(); e != nil {
 		e.Message = cmp.Or(got.response.GetError().GetMessage(), "any non-empty message")
 	}
