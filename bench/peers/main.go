@@ -114,6 +114,9 @@ func main() {
 		if err != nil {
 			return nil, fmt.Errorf("-row: %w", err)
 		}
+		if *pattern != "" && flag.Lookup("save").Value.String() == "true" {
+			return nil, errors.New("-save would drop the rows that -row leaves out; omit one of them")
+		}
 		if *only != "" && !slices.Contains(names[:], *only) {
 			return nil, errors.New("-service must be lkactor or etcd")
 		}
