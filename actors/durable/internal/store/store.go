@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"strconv"
 
-	"github.com/gofrs/flock"
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -42,7 +41,7 @@ type Store struct {
 	raft.Storage // memory, without the methods that change it
 
 	dir      string
-	lock     *flock.Flock
+	lock     *dirLock
 	log      *logWriter
 	logDir   fs.FileInfo // the log keeps this directory open
 	memory   *raft.MemoryStorage
