@@ -53,7 +53,7 @@ func TestV01Layout(t *testing.T) {
 		// Prune keeps the old versions only if it can read their history.
 		for _, keep := range []int{3, 2} {
 			check(t, p.Prune(ctx, scope, 103, name, fence.Retention{Keep: keep}))
-			pattern := filepath.Join(p.versionsDir(scope, name), "10?-*")
+			pattern := filepath.Join(versionsDir(p.scopeDir(scope), name), "10?-*")
 			left, err := filepath.Glob(pattern)
 			if len(left) != keep || err != nil {
 				t.Errorf("%s: Prune left %q, %v; want %d versions", name, left, err, keep)

@@ -47,7 +47,8 @@ func (s fileStore) Accepted(ctx context.Context, scope string) (fence.Token, err
 		return 0, err
 	}
 	defer l.Close()
-	return readToken(dir)
+	r, err := readRecord(dir)
+	return r.Token, err
 }
 
 func TestConformance(t *testing.T) {

@@ -16,11 +16,12 @@ import (
 // This file checks the name under which a job publishes, so that a publication cannot leave the
 // root, change the package's own state, or replace a directory or a link that it did not create.
 
-// The directories that hold the package's state.
+// The directories and files that hold the package's state.
 const (
 	hiddenDir = ".fence" // below the root
 	ownersDir = "owners" // below hiddenDir
 	treesDir  = "trees"  // below each scope's directory
+	tokenFile = "token"  // in each scope's directory
 )
 
 // Errors for existing entries that conflict with a name.

@@ -102,7 +102,7 @@ func TestFailedRenameKeepsOldOutputAndNewToken(t *testing.T) {
 		}
 		wantState(t, p, "out", "old", 72)
 		wantNoTemporaryFiles(t, p)
-		pattern := filepath.Join(p.versionsDir("s", "out"), "72-*")
+		pattern := filepath.Join(versionsDir(p.scopeDir("s"), "out"), "72-*")
 		if versions, _ := filepath.Glob(pattern); len(versions) > 0 {
 			t.Errorf("the failed version %q was not removed", versions)
 		}
