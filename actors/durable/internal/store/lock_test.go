@@ -6,6 +6,9 @@ import (
 	"path/filepath"
 	"testing"
 	"testing/synctest"
+	"time"
+
+	"github.com/gofrs/flock"
 )
 
 func wantInUse(t *testing.T, dir string) {
@@ -77,4 +80,30 @@ func TestReadersShareDirectory(t *testing.T) {
 	must(t, Inspect(s.dir, func(*Contents) error {
 		return Inspect(s.dir, func(*Contents) error { return nil })
 	}))
+}
+
+func TestLockWaitsForMemberThatIsStopping(t *testing.T) {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		first, err := lockDir(dir, false)
+		must(t, err)
+		time.AfterFunc(lockTimeout/2, func() { _ = first.Close() })
+		second, err := lockDir(dir, false)
+		must(t, err)
+		must(t, second.Close())
+	})
+}
+
+func TestLockFileSufficesWhereDirectoryCannotBeLocked(t *testing.T) {
+	dir := t.TempDir()
+	for _, want := range []bool{true, false} {
+		l := &dirLock{
+			dir:  flock.New(dir, flock.SetFlag(os.O_WRONLY)), // fails, because it is a directory
+			file: flock.New(filepath.Join(dir, lockFile)),
+		}
+		defer l.Close()
+		if locked, err := l.try(false); locked != want || err != nil {
+			t.Errorf("got %v, %v; want %v", locked, err, want)
+		}
+	}
 }
