@@ -98,6 +98,10 @@ type Cluster struct {
 	// concurrently, so certificates can be rotated. [LoadTLS] returns such a function. If TLS is
 	// nil, only loopback addresses are allowed.
 	TLS func() *tls.Config
+	// AllAccounts lets every account on this machine act as a member if TLS is nil. By default, the
+	// members' port admits only this process's account and root. Only Linux can tell accounts apart.
+	// Elsewhere the port always admits all of them, and the member logs a warning when it starts.
+	AllAccounts bool
 	// Timeout is how long followers wait for a silent leader before they start an election; each
 	// waits a random time of up to twice as long. A leader is silent while it syncs its log, so a
 	// sync must take less time than this. It must be at least 20 ms.

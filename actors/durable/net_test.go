@@ -192,7 +192,13 @@ func (l *listener) Close() error {
 	return nil
 }
 
-func (l *listener) Addr() net.Addr { return &net.UnixAddr{Name: l.address} }
+func (l *listener) Addr() net.Addr { return fakeAddr(l.address) }
+
+// A fakeAddr is not the address of a socket, so members don't ask the kernel for its accounts.
+type fakeAddr string
+
+func (fakeAddr) Network() string  { return "fake" }
+func (a fakeAddr) String() string { return string(a) }
 
 // conn is one end of a connection.
 type conn struct {

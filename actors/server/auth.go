@@ -16,7 +16,7 @@ import (
 )
 
 // This file decides who has sent a request. A server without authentication treats every request as
-// an admin's, so it must refuse those from other machines, from proxies and from web pages.
+// an admin's, so it must refuse those from other machines, other accounts, proxies and web pages.
 
 // localUser is the user of every request to a server without authentication.
 var localUser = access.Local()
@@ -27,7 +27,6 @@ func (s *Server) authenticate(r *http.Request) (*access.User, *pb.Error) {
 		return localUser, checkLocal(r)
 	}
 
-	applyLoginCookie(r)
 	user, err := s.config.Authenticate(r)
 	if user == nil && err == nil {
 		err = errors.New("unknown user")
@@ -39,11 +38,15 @@ func (s *Server) authenticate(r *http.Request) (*access.User, *pb.Error) {
 	return user, nil
 }
 
-// checkLocal returns an error unless r comes from this machine. It also checks the Host header,
-// because a web page could otherwise reach a server on loopback by DNS rebinding.
+// checkLocal returns an error unless r comes from an admitted account on this machine. It also checks
+// the Host header, because a web page could otherwise reach a server on loopback by DNS rebinding.
 func checkLocal(r *http.Request) *pb.Error {
 	if peer, err := netip.ParseAddrPort(r.RemoteAddr); err == nil && !peer.Addr().IsLoopback() {
 		return pb.Errorf(pb.Reason_REASON_PERMISSION_DENIED, "a server without authentication serves only loopback")
+	}
+	if err := checkAccount(r); err != nil {
+		return pb.Errorf(pb.Reason_REASON_PERMISSION_DENIED, "this server %v; start it with --auth-file, or with "+
+			"--all-accounts to admit every local account (embedded: Config.Authenticate or Config.AllAccounts)", err)
 	}
 	for _, header := range []string{"Forwarded", "X-Forwarded-For", "X-Real-Ip"} {
 		if len(r.Header[header]) > 0 {

@@ -136,31 +136,9 @@ func TestConsoleFilesAreServedWholeAndFresh(t *testing.T) {
 	}
 }
 
-func TestLoginCookie(t *testing.T) {
-	h := start(t, Config{Authenticate: byRole})
-	const (
-		plain  = loginCookie + "=viewer; Path=/; HttpOnly; SameSite=Strict"
-		secure = loginCookie + "=viewer; Path=/; HttpOnly; Secure; SameSite=Strict"
-	)
-	for _, c := range []struct{ method, url, origin, key, want string }{
-		{"POST", "http://locks.example", "http://locks.example", "viewer", plain},
-		{"POST", "https://locks.example", "", "viewer", secure},
-		{"POST", "http://locks.example", "https://proxy.example", "viewer", secure},
-		{"POST", "http://locks.example", "", "wrong", ""},
-		{"DELETE", "http://locks.example", "", "viewer", loginCookie + "=; Path=/; Max-Age=0"},
-	} {
-		r := httptest.NewRequest(c.method, c.url+"/login", nil)
-		r.Header = http.Header{"Authorization": {"Bearer " + c.key}, "Origin": {c.origin}}
-		w := httptest.NewRecorder()
-		h.serveHTTP(w, r)
-		if got := w.Header().Get("Set-Cookie"); got != c.want {
-			t.Errorf("%+v: got %q", c, got)
-		}
-	}
-
-	browser := h.with("Cookie", loginCookie+"=admin")
-	browser.call("GetUser", `{}`).ok("name=admin")
-	browser.as("none").call("GetUser", `{}`).ok("name=none", "roles=map[]")
+func TestCookieIsNoCredential(t *testing.T) {
+	h := start(t, Config{Authenticate: byRole}).with("Cookie", "lkactor_api_key=admin")
+	h.call("GetUser", `{}`).fails("unauthenticated", "UNAUTHENTICATED")
 }
 
 func TestResponsesAreRedacted(t *testing.T) {
@@ -315,7 +293,8 @@ func TestRemovedKeyLosesStreamsAndConnections(t *testing.T) {
 func TestOnlyLoopbackIsAdminWithoutAuthentication(t *testing.T) {
 	h := start(t, Config{})
 	for address, want := range map[string]int{"127.0.0.1:9": 200, "[::1]:9": 200, "192.0.2.1:9": 403} {
-		r := httptest.NewRequest("POST", "http://localhost/login", nil)
+		r := httptest.NewRequest("POST", "http://localhost/lkactor.v1.LockService/GetUser", strings.NewReader("{}"))
+		r.Header.Set("Content-Type", "application/json")
 		w := httptest.NewRecorder()
 		r.RemoteAddr = address
 		h.serveHTTP(w, r)
@@ -338,7 +317,7 @@ func TestHostAndOriginChecks(t *testing.T) {
 		h.with("Host", host).call("ListLocks", `{}`).fails("permission_denied", "PERMISSION_DENIED")
 	}
 
-	h = start(t, Config{Authenticate: byRole}).with("Cookie", loginCookie+"=admin")
+	h = start(t, Config{Authenticate: byRole}).as("admin")
 	h.with("Host", "locks.example").call("ListLocks", `{}`).ok()
 	h.with("Origin", "http://proxy.example").call("ListLocks", `{}`).ok()
 	h.with("Sec-Fetch-Site", "same-site").call("ListLocks", `{}`).fails("permission_denied", "PERMISSION_DENIED")

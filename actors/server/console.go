@@ -4,7 +4,6 @@ import (
 	"embed"
 	"io/fs"
 	"net/http"
-	"strings"
 )
 
 // consoleFiles is the web console, an ordinary client of the JSON API. See docs/guides/console.md.
@@ -18,11 +17,7 @@ const consolePolicy = "default-src 'none'; script-src 'self'; style-src 'self'; 
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; " +
 	"require-trusted-types-for 'script'; trusted-types 'none'"
 
-// loginCookie holds the API key of a console user. Scripts cannot read it, and browsers do not
-// send it with cross-site requests.
-const loginCookie = "lkactor_api_key"
-
-func registerConsole(open, protected *http.ServeMux) {
+func registerConsole(open *http.ServeMux) {
 	_ = fs.WalkDir(consoleFiles, "console", func(name string, entry fs.DirEntry, _ error) error {
 		if name == "console/index.html" {
 			open.Handle("GET /{$}", consoleFile(name))
@@ -31,8 +26,6 @@ func registerConsole(open, protected *http.ServeMux) {
 		}
 		return nil
 	})
-	protected.HandleFunc("POST /login", login)
-	protected.HandleFunc("DELETE /login", logout)
 }
 
 func consoleFile(name string) http.HandlerFunc {
@@ -42,31 +35,5 @@ func consoleFile(name string) http.HandlerFunc {
 		w.Header().Set("Cache-Control", "no-cache") // an upgrade must replace all files together
 		r.Header.Del("Range")                       // many ranges would be expensive for an anonymous request
 		http.ServeFileFS(w, r, consoleFiles, name)
-	}
-}
-
-// login stores the request's API key in a cookie.
-func login(w http.ResponseWriter, r *http.Request) {
-	key := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
-	secure := r.TLS != nil || strings.HasPrefix(r.Header.Get("Origin"), "https:") // a proxy may end TLS
-	http.SetCookie(w, &http.Cookie{
-		Name:     loginCookie,
-		Value:    key,
-		Path:     "/",
-		HttpOnly: true,
-		Secure:   secure,
-		SameSite: http.SameSiteStrictMode,
-	})
-}
-
-func logout(w http.ResponseWriter, _ *http.Request) {
-	http.SetCookie(w, &http.Cookie{Name: loginCookie, Path: "/", MaxAge: -1})
-}
-
-// applyLoginCookie sets a missing Authorization header from the cookie.
-func applyLoginCookie(r *http.Request) {
-	cookie, err := r.Cookie(loginCookie)
-	if err == nil && r.Header.Get("Authorization") == "" {
-		r.Header.Set("Authorization", "Bearer "+cookie.Value)
 	}
 }

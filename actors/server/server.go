@@ -71,17 +71,22 @@ const (
 	RoleAdmin Role = access.RoleAdmin
 )
 
-// Config configures a Server. The zero value serves only loopback clients, without authentication.
+// Config configures a Server. The zero value has no authentication, and serves only the loopback
+// clients that run under this process's account or as root.
 type Config struct {
 	// Authenticate identifies the user of a request. Clients send their API key in the header
 	// "Authorization: Bearer KEY". If Authenticate returns an error or a nil user, the request is
 	// rejected. The error's text is sent to the client.
 	//
 	// Authenticate is called concurrently, and repeatedly during Watch and other streams. If
-	// it is nil, requests from loopback come from an admin without a name, and others are denied.
-	// Package authfile has an implementation. The server keeps a small record for every user name
-	// that it has seen.
+	// it is nil, local requests from this process's account or root come from an admin without a
+	// name, and others are denied. Package authfile has an implementation. The server keeps a small
+	// record for every user name that it has seen.
 	Authenticate func(*http.Request) (*User, error)
+	// AllAccounts makes every account on this machine an admin if Authenticate is nil. Only Linux
+	// can tell accounts apart. Elsewhere the server always admits all of them, and unless
+	// AllAccounts is set, Serve logs a warning to Logger or else to [slog.Default].
+	AllAccounts bool
 	// Logger receives admin actions and, at a limited rate, failed logins and connection errors.
 	// The default discards them.
 	Logger *slog.Logger
@@ -112,6 +117,7 @@ func New(engine *actors.Engine, config Config) *Server {
 	if engine == nil {
 		panic("server: nil engine")
 	}
+	hostLogger := config.Logger
 	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
 	s := &Server{engine: engine.Transport(), config: config}
 	s.member, _ = s.engine.Journal().(sequencer.MemberJournal)
@@ -123,7 +129,7 @@ func New(engine *actors.Engine, config Config) *Server {
 	open := http.NewServeMux()
 	protected := http.NewServeMux()
 	s.registerProbes(open)
-	registerConsole(open, protected)
+	registerConsole(open)
 	s.registerRequests(protected)
 	s.registerAdmin(protected)
 	handleUnary(protected, pbconnect.LockServiceGetUserProcedure, new(pb.GetUserRequest), getUser)
@@ -133,6 +139,9 @@ func New(engine *actors.Engine, config Config) *Server {
 	}
 
 	s.http = s.httpServer(s.routes(open, protected))
+	if config.Authenticate == nil && !config.AllAccounts {
+		identifyAccounts(s.http, hostLogger)
+	}
 	return s
 }
 

@@ -1,6 +1,8 @@
 // The JSON form of the public API. 64-bit integers arrive as strings, and durations as strings such
 // as "1.5s".
 
+import { apiKey, setAPIKey } from "./key.js";
+
 const timeoutMillis = 8000;
 // The Date header has a resolution of one second, so a smaller difference between the clocks is not
 // measurable.
@@ -40,12 +42,10 @@ async function send(path, options) {
   return body;
 }
 
-function callService(service, method, request = {}) {
-  return send(`lkactor.v1.${service}/${method}`, {
-    method: "POST",
-    headers: { "Content-Type": "application/json" },
-    body: JSON.stringify(request),
-  });
+function callService(service, method, request = {}, key = apiKey()) {
+  const headers = { "Content-Type": "application/json" };
+  if (key !== null) headers.Authorization = `Bearer ${key}`; // without it, a client certificate counts
+  return send(`lkactor.v1.${service}/${method}`, { method: "POST", headers, body: JSON.stringify(request) });
 }
 
 /** Calls a method of LockService and returns its response. It throws an APIError. */
@@ -62,14 +62,15 @@ export function ignore(...codes) {
   };
 }
 
-/** Asks the server to store an API key in a cookie that scripts cannot read. */
+/** Checks an API key with the server, and uses it for all later calls. */
 export async function login(key) {
   if (/[^ -~]/.test(key)) throw new APIError("unauthenticated", "invalid API key"); // not valid in a header
-  await send("login", { method: "POST", headers: { Authorization: `Bearer ${key}` } });
+  await callService("LockService", "GetUser", {}, key);
+  setAPIKey(key);
 }
 
-/** Asks the server to delete the API key cookie. */
-export const logout = () => send("login", { method: "DELETE" });
+/** Forgets the API key. */
+export const logout = () => setAPIKey(null);
 
 /** Reports whether a user is an admin of a lock or, if lock is empty, of the cluster. */
 export const isAdmin = (user, lock) =>

@@ -10,6 +10,7 @@
 import { call, callAdmin, ignore, seesCluster, serverNow } from "./api.js";
 import { render } from "./dom.js";
 import { printable } from "./format.js";
+import { onAPIKeyChange } from "./key.js";
 import * as deadlock from "./pages/deadlock.js";
 import * as lock from "./pages/lock.js";
 import * as locks from "./pages/locks.js";
@@ -63,7 +64,7 @@ function draw() {
 const needsLogin = () => app.error?.code === "unauthenticated";
 
 function content(title) {
-  if (needsLogin()) return loginState(app);
+  if (needsLogin()) return loginState();
   if (loaded) return page.view(app, loaded.data);
   return app.error ? errorState(app) : loadingState(title);
 }
@@ -137,6 +138,11 @@ addEventListener("keydown", (event) => {
     event.preventDefault();
     document.getElementById("search")?.select();
   }
+});
+
+onAPIKeyChange(() => {
+  app.user = undefined;
+  navigate();
 });
 
 navigate();

@@ -64,17 +64,17 @@ func TestBehindProxy(t *testing.T) {
 }
 
 const (
-	curlJSON   = `curl -sN --noproxy '*' --cacert ca.pem -b cookies -H content-type:application/json `
+	curlNoKey  = `curl -sN --noproxy '*' --cacert ca.pem -H content-type:application/json `
+	curlJSON   = curlNoKey + `-H "Authorization: Bearer $(cat key)" `
 	serviceURL = ` https://$LKACTOR_SERVER/lkactor.v1.LockService/`
 )
 
-// testConsoleBehindProxy sends what a browser would, and leaves its login in the file "cookies".
+// testConsoleBehindProxy sends what a browser would.
 func testConsoleBehindProxy(sh *shell) {
-	const browser = curlJSON + `-i -c cookies -H "Origin: https://$LKACTOR_SERVER" `
-	sh.await(browser+"https://$LKACTOR_SERVER/", "<html")
-	sh.await(browser+"-d {}"+serviceURL+"ListLocks", "unauthenticated")
-	sh.await(browser+`-d {} -H "Authorization: Bearer $(cat key)" https://$LKACTOR_SERVER/login`, "HttpOnly; Secure")
-	sh.await(browser+"-d {}"+serviceURL+"ListLocks", `"locks"`)
+	const origin = `-H "Origin: https://$LKACTOR_SERVER" `
+	sh.await(curlNoKey+origin+"https://$LKACTOR_SERVER/", "<html")
+	sh.await(curlNoKey+origin+"-d {}"+serviceURL+"ListLocks", "unauthenticated")
+	sh.await(curlJSON+origin+"-d {}"+serviceURL+"ListLocks", `"locks"`)
 }
 
 func testJobsBehindProxy(c *cluster, avoidsFrozen bool) {

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/leasekeeper/lkactor/actors/internal/account"
 )
 
 // net/http limits neither the number nor the age of the connections that have sent no request. The
@@ -22,7 +24,8 @@ const (
 // A listener adds TLS to accepted connections, and limits those that are not authenticated yet.
 type listener struct {
 	net.Listener
-	config *Config
+	config   *Config
+	accounts account.Filter
 
 	mu      sync.Mutex
 	pending []*inboundConn // oldest first
@@ -35,6 +38,7 @@ type inboundConn struct {
 	raw      net.Conn  // without TLS
 	tls      *tls.Conn // nil without TLS
 	timeout  *time.Timer
+	denied   error // why the account at the other end is not admitted, or nil
 }
 
 // Accept implements net.Listener.
@@ -43,7 +47,7 @@ func (l *listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &inboundConn{Conn: raw, listener: l, raw: raw}
+	c := &inboundConn{Conn: raw, listener: l, raw: raw, denied: l.accounts.Check(raw)}
 	if l.config.TLS != nil {
 		c.tls = tls.Server(raw, &tls.Config{GetConfigForClient: l.tlsConfig})
 		c.Conn = c.tls

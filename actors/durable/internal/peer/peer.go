@@ -44,8 +44,10 @@ type Config struct {
 	// Members returns the current table.
 	Members func() *member.Table
 	// TLS returns the configuration for a new connection. If it is nil, there is no authentication.
-	TLS     func() *tls.Config
-	Network Network
+	TLS func() *tls.Config
+	// AllAccounts admits every local account if TLS is nil, instead of only this one and root.
+	AllAccounts bool
+	Network     Network
 	// Timeout is the election timeout, from which the other timeouts are derived.
 	Timeout time.Duration
 	// Logger must throttle repeated warnings.

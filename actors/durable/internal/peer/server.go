@@ -13,6 +13,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
+	"github.com/leasekeeper/lkactor/actors/internal/account"
 )
 
 const (
@@ -62,7 +63,11 @@ func Listen(address string, config Config) (*Server, error) {
 		return nil, fmt.Errorf("listening for other members: %w", err)
 	}
 	s := &Server{config: config, dialer: NewDialer(config), mux: http.NewServeMux()}
-	s.listener = &listener{Listener: l, config: &s.config}
+	var accounts account.Filter
+	if config.TLS == nil && !config.AllAccounts {
+		accounts = account.NewFilter(l, config.Logger)
+	}
+	s.listener = &listener{Listener: l, config: &s.config, accounts: accounts}
 
 	accepted := protocols()
 	accepted.SetHTTP1(true) // to tell a client that it has the wrong port
@@ -157,6 +162,14 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 func (s *Server) authenticate(conn *inboundConn, h http.Header) (Sender, error) {
 	self := s.config.Self
 	from, to := parseSender(h)
+	if errors.Is(conn.denied, account.ErrDenied) {
+		return from, fmt.Errorf("member %q %w; give the members certificates, or start them with --all-accounts "+
+			"to admit every local account (embedded: Cluster.TLS or Cluster.AllAccounts)", self.Name, conn.denied)
+	}
+	if conn.denied != nil {
+		_ = conn.Close() // the next connection gets a new lookup
+		return from, conn.denied
+	}
 	if err := checkFormat(h); err != nil {
 		return from, fmt.Errorf("member %q rejects %q: %w", self.Name, from.Name, err)
 	}

@@ -155,10 +155,8 @@ func TestConsoleStates(t *testing.T) {
 	p.signIn("user:team/")
 	p.awaitText("h1", "Permission denied")
 	p.wantText("main", `lock "secret"`, "user on “team/”")
-	const nothingStored = "00" // an empty cookie string, followed by two lengths of 0
-	cookies := p.eval("document.cookie + localStorage.length + sessionStorage.length")
-	if cookies != nothingStored {
-		t.Errorf("scripts can read the login: %s", cookies)
+	if stored := p.eval("document.cookie + localStorage.length"); stored != "0" {
+		t.Errorf("the login is in a cookie or outlasts the browser: %s", stored)
 	}
 	p.audit("denied")
 

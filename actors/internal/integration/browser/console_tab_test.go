@@ -49,7 +49,7 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// A consoleTab is a browser tab with its own cookies. An uncaught exception or a violation of the
+// A consoleTab is a browser tab with its own storage. An uncaught exception or a violation of the
 // content security policy fails its test.
 type consoleTab struct {
 	ctx context.Context
@@ -71,7 +71,15 @@ func openConsole(t *testing.T, url, fragment string) *consoleTab {
 	if err != nil {
 		t.Fatalf("cannot start Chromium: %v", err)
 	}
-	ctx, cancel := chromedp.NewContext(browser, chromedp.WithNewBrowserContext())
+	return openTab(browser, t, url, fragment, chromedp.WithNewBrowserContext())
+}
+
+// newTab opens the console again, in the same browser profile.
+func (p *consoleTab) newTab() *consoleTab { return openTab(p.ctx, p.t, p.url, "") }
+
+func openTab(parent context.Context, t *testing.T, url, fragment string, options ...chromedp.ContextOption) *consoleTab {
+	t.Helper()
+	ctx, cancel := chromedp.NewContext(parent, options...)
 	var mu sync.Mutex
 	var failures []string
 	t.Cleanup(func() {
@@ -97,7 +105,7 @@ func openConsole(t *testing.T, url, fragment string) *consoleTab {
 	p := &consoleTab{ctx: ctx, t: t, url: url}
 	// Only one tab is in front, but each must behave as if it were.
 	focus := emulation.SetFocusEmulationEnabledParams{Enabled: true}
-	_, err = chromedp.Call(ctx, emulation.SetFocusEmulationEnabled, focus)
+	_, err := chromedp.Call(ctx, emulation.SetFocusEmulationEnabled, focus)
 	must(t, err)
 	p.emulate("light", desktopWidth)
 	p.do(chromedp.Navigate(url + fragment))

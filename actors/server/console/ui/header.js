@@ -4,7 +4,6 @@ import { href } from "../route.js";
 import { clusterHealth } from "./cluster.js";
 import { icon } from "./components.js";
 import { name } from "./names.js";
-import { toast } from "./toast.js";
 
 const sections = [
   { page: "", text: "Overview", iconName: "overview" },
@@ -59,6 +58,5 @@ function status(app) {
 }
 
 function userMenu(app) {
-  const onclick = () => logout().then(app.reload, (error) => toast("bad", `Cannot sign out: ${error.message}`));
-  return h("div", { class: "user" }, name(app.user.name), h("button", { onclick }, "Sign out"));
+  return h("div", { class: "user" }, name(app.user.name), h("button", { onclick: logout }, "Sign out"));
 }

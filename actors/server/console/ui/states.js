@@ -56,13 +56,12 @@ export function errorState({ error, user, cluster }) {
 }
 
 /** Returns the form that asks for an API key. */
-export function loginState(app) {
+export function loginState() {
   const onsubmit = async (event) => {
     event.preventDefault();
     const input = event.target.elements.key;
     try {
       await login(input.value.trim());
-      app.reload();
     } catch (error) {
       render(document.getElementById("login-error"), `Cannot sign in: ${error.message}`);
       input.select();

@@ -8,11 +8,12 @@ import (
 	"net/http/pprof"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/server"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 )
 
 // serveDebug serves pprof on a loopback address until the returned server is closed.
-func serveDebug(address string, logger *slog.Logger) (*http.Server, error) {
+func serveDebug(address string, allAccounts bool, logger *slog.Logger) (*http.Server, error) {
 	listener, err := net.Listen("tcp", address)
 	if err != nil {
 		return nil, cli.Exitf(cli.ExitUnavailable, "--debug-listen: %w", err)
@@ -35,6 +36,12 @@ func serveDebug(address string, logger *slog.Logger) (*http.Server, error) {
 	})
 
 	debug := &http.Server{Handler: handler, ReadHeaderTimeout: 5 * time.Second}
+	if !allAccounts { // the auth file does not apply to this port
+		server.RestrictAccounts(debug, logger, func(w http.ResponseWriter, err error) {
+			text := fmt.Sprintf("this port %v; start the server with --all-accounts to admit every local account", err)
+			http.Error(w, text, http.StatusForbidden)
+		})
+	}
 	go func() { _ = debug.Serve(listener) }()
 	logger.Info("serving profiles", "url", fmt.Sprintf("http://%s/debug/pprof/", listener.Addr()))
 	return debug, nil
