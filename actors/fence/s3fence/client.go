@@ -25,7 +25,8 @@ const roleTimeout = 5 * time.Second
 var stallTimeout = time.Minute
 
 // NewClient returns a client configured by the standard AWS environment variables:
-// AWS_ENDPOINT_URL_S3 or AWS_ENDPOINT_URL, AWS_REGION or AWS_DEFAULT_REGION, and AWS_CA_BUNDLE.
+// AWS_ENDPOINT_URL_S3 or AWS_ENDPOINT_URL, AWS_REGION or AWS_DEFAULT_REGION,
+// AWS_USE_DUALSTACK_ENDPOINT, and AWS_CA_BUNDLE.
 //
 // Credentials come from the first of: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY (with
 // AWS_SESSION_TOKEN), the shared files (with AWS_PROFILE), and the role of the pod, container or
@@ -69,7 +70,14 @@ func NewClient(ctx context.Context) (*minio.Client, error) {
 		return nil, fmt.Errorf("no S3 credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY (%w)", err)
 	}
 	region := cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))
-	return minio.New(u.Host, &minio.Options{Creds: creds, Secure: secure, Transport: transport, Region: region})
+	client, err := minio.New(u.Host, &minio.Options{Creds: creds, Secure: secure, Transport: transport, Region: region})
+	if err != nil {
+		return nil, err
+	}
+	// By default the client uses Amazon's dual-stack names, which private networks often cannot reach.
+	dualStack := strings.EqualFold(os.Getenv("AWS_USE_DUALSTACK_ENDPOINT"), "true")
+	client.SetS3EnableDualstack(dualStack || strings.Contains(u.Host, ".dualstack."))
+	return client, nil
 }
 
 // validEndpoint reports whether u is an HTTP or HTTPS URL without a path.

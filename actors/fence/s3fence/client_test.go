@@ -78,6 +78,51 @@ func TestNewClientReadsEnvironment(t *testing.T) {
 	}
 }
 
+func TestDualStackOnlyOnRequest(t *testing.T) {
+	store := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Query().Has("location") && !strings.Contains(r.Host, "dualstack") {
+			fmt.Fprint(w, "<LocationConstraint>eu-north-1</LocationConstraint>")
+			return
+		}
+		http.Error(w, "<Error><Message>reached "+r.Host+"</Message></Error>", http.StatusBadRequest)
+	}))
+	defer store.Close()
+	saved := minio.DefaultTransport
+	defer func() { minio.DefaultTransport = saved }()
+	// Every host name leads to the mock.
+	minio.DefaultTransport = func(bool) (*http.Transport, error) {
+		transport := store.Client().Transport.(*http.Transport).Clone()
+		transport.TLSClientConfig.ServerName = "example.com"
+		transport.DialContext = func(ctx context.Context, network, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, network, store.Listener.Addr().String())
+		}
+		return transport, nil
+	}
+
+	const (
+		regional  = "s3.eu-west-1.amazonaws.com"
+		dualStack = "s3.dualstack.eu-west-1.amazonaws.com"
+	)
+	for env, want := range map[string]string{
+		"":                                  "s3.eu-north-1.amazonaws.com",
+		"REGION=eu-west-1":                  regional,
+		"ENDPOINT_URL=https://" + regional:  regional,
+		"ENDPOINT_URL=https://" + dualStack: dualStack,
+		"REGION=eu-west-1 USE_DUALSTACK_ENDPOINT=false": regional,
+		"REGION=eu-west-1 USE_DUALSTACK_ENDPOINT=true":  dualStack,
+	} {
+		setAWSEnv(t, "ACCESS_KEY_ID=a SECRET_ACCESS_KEY=x "+env)
+		client, err := NewClient(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		p := &Publisher{client: client, bucket: "bucket"}
+		if _, err := p.Resolve(t.Context()); !strings.HasSuffix(fmt.Sprint(err), "reached bucket."+want) {
+			t.Errorf("%s: got %v, want a request to %s", env, err, want)
+		}
+	}
+}
+
 func TestSilentMetadataServiceTimesOut(t *testing.T) {
 	setAWSEnv(t, "")
 	saved := http.DefaultTransport
@@ -123,7 +168,7 @@ func TestStalledTransferFails(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := &Publisher{client: client, bucket: "bucket"}
-	_, readErr := p.readManifest(ctx)
+	_, readErr := p.readManifest(ctx, manifestKey)
 	writeErr := p.putIf(ctx, "key", "", make([]byte, 15<<20)) // more than the socket buffers
 	if !errors.As(readErr, new(*net.OpError)) || writeErr == nil || ctx.Err() != nil {
 		t.Errorf("got %v and %v, want both transfers to time out before the context", readErr, writeErr)

@@ -24,6 +24,7 @@ const (
 	versionsDir = "versions/"
 	hiddenDir   = ".fence"
 	historyDir  = hiddenDir + "/history/"
+	receiptsDir = hiddenDir + "/receipts/"
 	probeKey    = hiddenDir + "/probe"
 )
 
@@ -32,14 +33,13 @@ const (
 	maxManifestBytes = 64 << 10
 )
 
-// A manifest is the object that points to the current version. Publishing replaces it with a
-// conditional PUT, which makes the token check and the switch one atomic step. The zero value
-// stands for a missing manifest.
+// A manifest points to a version. It is the content of the object at manifestKey, and of each
+// receipt. The zero value stands for a missing object.
 type manifest struct {
 	Format   int         `json:"format"`
 	Scope    string      `json:"scope"`
 	Token    fence.Token `json:"token,string"`
-	Sequence int64       `json:"sequence"` // counts publications from 1
+	Sequence int64       `json:"sequence"` // rises with each publication; at least the version's number
 	Path     string      `json:"path"`     // versions/VERSION or versions/VERSION/FILE
 
 	etag     string
@@ -55,6 +55,13 @@ func (m manifest) valid() bool {
 		return false
 	}
 	return validPath(m.Path) && versions.Token(versionOf(m.Path)) == m.Token
+}
+
+func (m manifest) rank() rank { return rankOf(versionOf(m.Path), m.Sequence) }
+
+func (m manifest) encode() []byte {
+	data, _ := json.Marshal(m) // cannot fail for this type
+	return append(data, '\n')
 }
 
 // admit returns an error unless the holder of token in scope may replace m (F1, P3).
@@ -89,11 +96,11 @@ func validPath(path string) bool {
 	return fs.ValidPath(path) && path != "." && !strings.ContainsFunc(path, unicode.IsControl)
 }
 
-// readManifest returns the current manifest. An invalid manifest is an error: treating it as
+// readManifest returns the manifest or receipt at key. An invalid one is an error: treating it as
 // missing would admit every token.
-func (p *Publisher) readManifest(ctx context.Context) (manifest, error) {
+func (p *Publisher) readManifest(ctx context.Context, key string) (manifest, error) {
 	core := minio.Core{Client: p.client}
-	body, info, header, err := core.GetObject(ctx, p.bucket, p.prefix+manifestKey, minio.GetObjectOptions{})
+	body, info, header, err := core.GetObject(ctx, p.bucket, p.prefix+key, minio.GetObjectOptions{})
 	if minio.ToErrorResponse(err).Code == minio.NoSuchKey {
 		return manifest{}, nil
 	}
@@ -109,7 +116,7 @@ func (p *Publisher) readManifest(ctx context.Context) (manifest, error) {
 	m := manifest{etag: info.ETag, modified: info.LastModified}
 	err = json.Unmarshal(data, &m)
 	if err != nil || len(data) > maxManifestBytes || !m.valid() {
-		return manifest{}, errors.New(manifestKey + " is corrupt or was not written by this version of lkactor; " +
+		return manifest{}, errors.New(key + " is corrupt or was not written by this version of lkactor; " +
 			"restore it or choose another destination")
 	}
 	m.fetched, err = http.ParseTime(header.Get("Date"))

@@ -59,6 +59,38 @@ func TestMinIO(t *testing.T) {
 	}
 }
 
+// With several pools, MinIO lets two racing writes create the same object.
+func TestP5_RaceOnTwoPools(t *testing.T) {
+	const (
+		races      = 30
+		publishers = 4
+	)
+	server := miniotest.StartPools(t, 2)
+	for race := range races {
+		h := newHarness(t, server, fmt.Sprint(race))
+		var wg, arrived sync.WaitGroup
+		arrived.Add(publishers)
+		for token := fence.Token(1); token <= publishers; token++ {
+			src := h.source(map[string]string{"data": fmt.Sprint(token)})
+			arrive := sync.OnceFunc(arrived.Done)
+			racer := h.beforeCommit(func() {
+				arrive()
+				arrived.Wait()
+			})
+			wg.Go(func() {
+				defer arrive()
+				if _, err := racer.Publish(h.Context(), "s", token, src); err != nil {
+					h.want(err, fence.ErrStaleToken)
+				}
+			})
+		}
+		wg.Wait()
+		h.wantCurrent(fmt.Sprint(publishers))
+		h.want(h.Prune(h.Context(), "s", publishers, fence.Retention{}), nil)
+		h.wantCurrent(fmt.Sprint(publishers))
+	}
+}
+
 // A harness is a publisher with test helpers.
 type harness struct {
 	*testing.T
@@ -192,18 +224,19 @@ func testOvertakenAtCommit(h harness) {
 	slow = h.beforeCommit(func() { h.publish("s", 3, "same", nil) })
 	slow.publish("s", 2, "stale", fence.ErrStaleToken)
 	h.wantCurrent("same")
-	h.wantObjects(versionsDir, 2)
+	h.want(h.Prune(h.Context(), "s", 3, fence.Retention{}), nil)
+	h.wantObjects(versionsDir, 1)
 
-	// With equal tokens the slower publisher wins, and pruning spares its upload.
+	// With equal tokens the publisher that began its upload last wins, and both succeed.
 	slow = h.beforeCommit(func() {
 		h.publish("s", 3, "fast", nil)
 		h.want(h.Prune(h.Context(), "s", 3, fence.Retention{}), nil)
 	})
 	slow.publish("s", 3, "slow", nil)
-	h.wantCurrent("slow")
+	h.wantCurrent("fast")
 }
 
-// Lower tokens prove that the lost commit was never applied, even once its position is pruned.
+// A publisher that loses the race to lower tokens tries again, and their pruning spares its upload.
 func testOvertakenByLowerTokens(h harness) {
 	slow := h.beforeCommit(func() {
 		h.publish("s", 1, "first", nil)
@@ -261,7 +294,7 @@ func testLostResponse(h harness) {
 // If the holder prunes a version before its publisher has learned the outcome, a second switch
 // would point readers at deleted data.
 func testLostResponseOfPrunedVersion(h harness) {
-	for successor, want := range map[fence.Token]error{1: fence.ErrOutcomeUnknown, 2: fence.ErrStaleToken} {
+	for successor, want := range map[fence.Token]error{1: nil, 2: fence.ErrStaleToken} {
 		h := h.nested(fmt.Sprint(successor))
 		h.interceptCommit(1, func(_ http.ResponseWriter, r *http.Request, store http.Handler) {
 			store.ServeHTTP(httptest.NewRecorder(), r)
@@ -367,7 +400,8 @@ func testPruneDeletesOnlyOldVersions(h harness) {
 	want := h.server.Objects(h, h.prefix)
 	maps.DeleteFunc(want, func(key, content string) bool {
 		isFirstRecord := content == "" && strings.HasPrefix(key, historyDir+"1_")
-		return content == "prune" || isFirstRecord
+		isOldReceipt := strings.HasPrefix(key, receiptsDir) && !strings.Contains(key, "_4-")
+		return content == "prune" || isFirstRecord || isOldReceipt
 	})
 	h.want(h.Prune(h.Context(), "s", 4, fence.Retention{Keep: 2}), nil)
 	if got := h.server.Objects(h, h.prefix); !maps.Equal(got, want) {

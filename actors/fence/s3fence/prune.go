@@ -21,30 +21,34 @@ import (
 // Prune returns [fence.ErrWrongScope] if the destination belongs to another scope. If it fails
 // midway, a later call completes the work.
 func (p *Publisher) Prune(ctx context.Context, scope string, token fence.Token, keep fence.Retention) error {
-	// Read the manifest first: all its predecessors are then certain to be in the history.
-	current, err := p.readManifest(ctx)
+	// Read the state first: all its predecessors are then certain to be in the history.
+	current, err := p.readState(ctx)
 	if err != nil {
 		return err
 	}
-	if current.Sequence == 0 {
+	if current.missing() {
 		return nil
 	}
 	// Passing the manifest's own token checks only the scope, because a stale holder may prune too.
 	if err := current.admit(scope, current.Token); err != nil {
 		return err
 	}
+	// Without a receipt, a late switch could make a deleted version current.
+	if !current.confirmed || current.overruled {
+		if _, err := p.confirm(ctx, current); err != nil {
+			return err
+		}
+	}
 
-	records, err := p.list(ctx, historyDir)
+	names, err := p.list(ctx, historyDir)
 	if err != nil {
 		return err
 	}
-	history := slices.DeleteFunc(versions.ParseHistory(records), func(r versions.Record) bool {
-		return r.Sequence >= current.Sequence
-	})
-	history = append(history, current.record())
+	records := versions.ParseHistory(names)
+	history := historyUpTo(current.manifest, records)
 	expired := history.Expired(min(token, current.Token), keep, current.fetched)
 
-	names, err := p.list(ctx, versionsDir)
+	names, err = p.list(ctx, versionsDir)
 	if err != nil {
 		return err
 	}
@@ -55,15 +59,48 @@ func (p *Publisher) Prune(ctx context.Context, scope string, token fence.Token, 
 			}
 		}
 	}
-	for _, r := range history {
+	for _, r := range records {
 		if expired(r.Version) {
-			key := p.prefix + historyDir + r.Name()
-			if err := p.client.RemoveObject(ctx, p.bucket, key, minio.RemoveObjectOptions{}); err != nil {
-				return fmt.Errorf("delete %s: %w", key, err)
+			if err := p.remove(ctx, historyDir+r.Name()); err != nil {
+				return err
+			}
+		}
+	}
+
+	names, err = p.list(ctx, receiptsDir)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		if isRank(name) && current.rank().above(rank(name)) {
+			if err := p.remove(ctx, receiptsDir+name); err != nil {
+				return err
 			}
 		}
 	}
 	return p.abortUploads(ctx, expired)
+}
+
+// historyUpTo returns one record for each version below current, in the order of their ranks, and
+// then that of current. Racing switches can record versions twice or out of order.
+func historyUpTo(current manifest, records versions.History) versions.History {
+	rankOfRecord := func(r versions.Record) rank { return rankOf(r.Version, r.Sequence) }
+	history := slices.DeleteFunc(slices.Clone(records), func(r versions.Record) bool {
+		return !current.rank().above(rankOfRecord(r))
+	})
+	slices.SortFunc(history, func(a, b versions.Record) int {
+		// Of a version's records, the latest gives its predecessor the longest grace period.
+		return cmp.Or(cmp.Compare(rankOfRecord(b), rankOfRecord(a)), b.Published.Compare(a.Published))
+	})
+	history = slices.CompactFunc(history, func(a, b versions.Record) bool { return a.Version == b.Version })
+	return append(history, current.record())
+}
+
+func (p *Publisher) remove(ctx context.Context, key string) error {
+	if err := p.client.RemoveObject(ctx, p.bucket, p.prefix+key, minio.RemoveObjectOptions{}); err != nil {
+		return fmt.Errorf("delete %s: %w", key, err)
+	}
+	return nil
 }
 
 // discard removes a version that can never become current. It ignores errors, because Prune

@@ -2,12 +2,10 @@ package s3fence
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
-	"math/rand/v2"
 	"mime"
 	"net/http"
 	"path"
@@ -23,9 +21,11 @@ import (
 )
 
 const (
-	// maxCommitAttempts and maxBackoff limit the retries of publishers that race for the manifest.
-	maxCommitAttempts = 100
-	maxBackoff        = 100 * time.Millisecond
+	// maxAttempts and maxBackoff limit the retries of a step that loses races to other publishers.
+	maxAttempts = 100
+	maxBackoff  = 100 * time.Millisecond
+	// maxRepairs limits how often a publisher rewrites a manifest that a receipt overrules.
+	maxRepairs = 5
 	// connectTimeout limits the first request. The client would retry a silent store for minutes.
 	connectTimeout = 30 * time.Second
 	// discardTimeout limits the removal of a failed upload.
@@ -83,17 +83,24 @@ func New(client *minio.Client, dest string, opts ...Option) (*Publisher, error) 
 }
 
 // Resolve returns the current version, or [fence.ErrNotPublished]. It needs only read access.
+//
+// A reader that may not list the destination gets the version in the manifest, which is reliable
+// only if the store's conditional writes are atomic.
 func (p *Publisher) Resolve(ctx context.Context) (fence.Publication, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	m, err := p.readManifest(ctx)
+	current, err := p.readState(ctx)
+	listErr, _ := errors.AsType[listReceiptsError](err)
+	if minio.ToErrorResponse(listErr.err).StatusCode == http.StatusForbidden {
+		current.manifest, err = p.readManifest(ctx, manifestKey)
+	}
 	if err != nil {
 		return fence.Publication{}, err
 	}
-	if m.Sequence == 0 {
+	if current.missing() {
 		return fence.Publication{}, fence.ErrNotPublished
 	}
-	return p.publication(m), nil
+	return p.publication(current.manifest), nil
 }
 
 func (p *Publisher) publication(m manifest) fence.Publication {
@@ -101,60 +108,91 @@ func (p *Publisher) publication(m manifest) fence.Publication {
 }
 
 // Publish uploads src as a new version and atomically makes it current. Among publications with
-// equal tokens, the last one wins.
+// equal tokens, the last one wins. If they overlap, either may count as the last.
 //
 // It returns a *[fence.StaleTokenError] if the current version has a higher token,
 // [fence.ErrWrongScope] if the destination belongs to another scope, and [fence.ErrUnsafeStore] if
 // the store ignores conditional writes. After [fence.ErrOutcomeUnknown] the version may be current
-// or may yet become so; publishing again is safe. After any other error readers are unaffected, and
-// Publish tries to remove what it uploaded, for up to 10 seconds even if ctx is done.
+// or may yet become so; publishing again is safe. After any other error the version is not current.
+// If Publish fails before it tries to switch versions, it removes what it uploaded, for up to 10
+// seconds even if ctx is done.
 func (p *Publisher) Publish(
 	ctx context.Context, scope string, token fence.Token, src *fence.Source,
 ) (fence.Publication, error) {
 	if err := fence.ValidateWrite(scope, token); err != nil {
 		return fence.Publication{}, err
 	}
-	if err := p.precheck(ctx, scope, token); err != nil {
+	current, err := p.precheck(ctx, scope, token)
+	if err != nil {
 		return fence.Publication{}, err
 	}
 	if err := p.probe(ctx); err != nil {
 		return fence.Publication{}, err
 	}
 
-	version := versions.New(token)
-	next := manifest{
-		Format: manifestFormat,
-		Scope:  scope,
-		Token:  token,
-		Path:   path.Join(versionsDir, version, src.Files().FileName()),
-	}
-	err := p.upload(ctx, version, src)
-	if err == nil {
-		err = p.commit(ctx, next)
-	} else {
-		cause := p.precheck(ctx, scope, token)
-		if errors.Is(cause, fence.ErrStaleToken) {
+	// A version never changes its rank, so one that is overtaken must be uploaded again.
+	for range maxAttempts {
+		version, err := p.newVersion(ctx, token, current.Sequence)
+		if err != nil {
+			return fence.Publication{}, err
+		}
+		next := manifest{
+			Format: manifestFormat,
+			Scope:  scope,
+			Token:  token,
+			Path:   path.Join(versionsDir, version, src.Files().FileName()),
+		}
+		err = p.upload(ctx, version, src)
+		if err == nil {
+			current, err = p.prepare(ctx, next)
+		} else if _, cause := p.precheck(ctx, scope, token); errors.Is(cause, fence.ErrStaleToken) {
 			err = cause // a successor's Prune may have aborted the upload
 		}
-	}
-	if err != nil {
-		if !errors.Is(err, fence.ErrOutcomeUnknown) {
+		if err != nil {
 			p.discard(ctx, version)
+			if errors.Is(err, errOvertaken) {
+				continue
+			}
+			return fence.Publication{}, err
 		}
-		return fence.Publication{}, err
+
+		// From here on, a switch may take effect at any later time, so only Prune deletes the version.
+		if err := p.commit(ctx, current, next); err != nil {
+			return fence.Publication{}, err
+		}
+		return p.publication(next), nil
 	}
-	return p.publication(next), nil
+	return fence.Publication{}, fence.ErrConflict
 }
 
-// precheck detects a publication that cannot succeed. Safety depends only on the check in commit.
-func (p *Publisher) precheck(ctx context.Context, scope string, token fence.Token) error {
+// precheck returns the current state, or an error if the holder of token may not replace it.
+func (p *Publisher) precheck(ctx context.Context, scope string, token fence.Token) (state, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	m, err := p.readManifest(ctx)
+	current, err := p.readState(ctx)
 	if err != nil {
-		return err
+		return state{}, err
 	}
-	return m.admit(scope, token)
+	return current, current.admit(scope, token)
+}
+
+// newVersion returns a name whose number is above the current sequence and above those of all
+// uploads with the same token. An earlier attempt whose switch is still in flight has completed its
+// upload, so it ranks lower.
+func (p *Publisher) newVersion(ctx context.Context, token fence.Token, sequence int64) (string, error) {
+	dir := p.prefix + versionsDir
+	opts := minio.ListObjectsOptions{
+		Prefix:     fmt.Sprintf("%s%d-", dir, token),
+		StartAfter: dir + versions.NewNumbered(token, sequence),
+	}
+	highest := sequence
+	for object := range p.client.ListObjectsIter(ctx, p.bucket, opts) {
+		if object.Err != nil {
+			return "", fmt.Errorf("list %s: %w", versionsDir, object.Err)
+		}
+		highest = max(highest, versions.Number(versionOf(strings.TrimPrefix(object.Key, p.prefix))))
+	}
+	return versions.NewNumbered(token, highest+1), ctx.Err()
 }
 
 func (p *Publisher) upload(ctx context.Context, version string, src *fence.Source) error {
@@ -166,98 +204,4 @@ func (p *Publisher) upload(ctx context.Context, version string, src *fence.Sourc
 		}
 		return nil
 	})
-}
-
-// commit makes next the manifest. Unless the error matches fence.ErrOutcomeUnknown, a failed commit
-// can never take effect.
-//
-// An error from the PUT never proves that it was not applied. The client retries after a lost
-// response, and the retry then fails its condition because of the first attempt. A request may also
-// still be in flight. The outcome is certain only once the manifest has changed.
-func (p *Publisher) commit(ctx context.Context, next manifest) error {
-	current, err := p.readManifest(ctx)
-	if err != nil {
-		return err
-	}
-	for range maxCommitAttempts {
-		if err := current.admit(next.Scope, next.Token); err != nil {
-			return err
-		}
-		if err := p.archive(ctx, current); err != nil {
-			return err
-		}
-		next.Sequence = current.Sequence + 1
-		current, err = p.replace(ctx, current, next)
-		if err != nil {
-			return fmt.Errorf("%w: %w", fence.ErrOutcomeUnknown, err)
-		}
-		if current.Path == next.Path {
-			return nil
-		}
-		if current.Sequence > next.Sequence {
-			applied, err := p.wasApplied(ctx, next, current)
-			if applied || err != nil {
-				return err
-			}
-		}
-	}
-	return fence.ErrConflict
-}
-
-// wasApplied reports whether next was the manifest before later publications led to current.
-func (p *Publisher) wasApplied(ctx context.Context, next, current manifest) (bool, error) {
-	if current.Token < next.Token {
-		return false, nil // tokens never fall
-	}
-	records, err := p.list(ctx, historyDir)
-	if err != nil {
-		return false, fmt.Errorf("%w: %w", fence.ErrOutcomeUnknown, err)
-	}
-	if version, ok := versions.ParseHistory(records).At(next.Sequence); ok {
-		return version == versionOf(next.Path), nil
-	}
-	// The record has been pruned. If it was that of next, so has the data, and another attempt
-	// would point readers at nothing.
-	if err := current.admit(next.Scope, next.Token); err != nil {
-		return false, err
-	}
-	return false, fmt.Errorf("%w: other publications with the same token "+
-		"may have superseded and pruned this version", fence.ErrOutcomeUnknown)
-}
-
-// archive adds m to the history. It is idempotent.
-func (p *Publisher) archive(ctx context.Context, m manifest) error {
-	if m.Sequence == 0 {
-		return nil
-	}
-	err := p.putObject(ctx, historyDir+m.record().Name(), sectionOf(nil), minio.PutObjectOptions{})
-	if err != nil {
-		return fmt.Errorf("record the previous version: %w", err)
-	}
-	return nil
-}
-
-// replace tries to replace old with next. It returns the manifest that is now current, which is
-// either next or a newer manifest from another publisher. After an error the outcome is unknown.
-func (p *Publisher) replace(ctx context.Context, old, next manifest) (manifest, error) {
-	data, _ := json.Marshal(next) // cannot fail for this type
-	for attempt := 1; ; attempt++ {
-		putErr := p.putIf(ctx, manifestKey, old.etag, append(data, '\n'))
-		if putErr == nil {
-			return next, nil
-		}
-		time.Sleep(rand.N(maxBackoff))
-		current, err := p.readManifest(ctx)
-		if err != nil {
-			return manifest{}, fmt.Errorf("switch versions: %w", err)
-		}
-		if current.Sequence > old.Sequence {
-			return current, nil
-		}
-		// Amazon S3 responds with 409 while another conditional write is in progress.
-		racing := minio.ToErrorResponse(putErr).StatusCode == http.StatusConflict
-		if !racing || attempt == maxCommitAttempts {
-			return manifest{}, fmt.Errorf("switch versions: %w", putErr)
-		}
-	}
 }

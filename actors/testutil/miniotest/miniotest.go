@@ -69,17 +69,29 @@ func connect(t testing.TB, address, secret string) *Server {
 }
 
 // Start starts a server that runs until the end of the test.
-func Start(t testing.TB) *Server {
+func Start(t testing.TB) *Server { return start(t, t.TempDir()) }
+
+// StartPools is like [Start], but the server spreads objects over n pools.
+func StartPools(t testing.TB, n int) *Server {
+	var pools []string
+	for range n {
+		pools = append(pools, t.TempDir()+"/{1...2}")
+	}
+	return start(t, pools...)
+}
+
+func start(t testing.TB, drives ...string) *Server {
 	var output strings.Builder
 	// If the port is in use, MinIO exits and the loop tries another. The random secret ensures that
 	// the client cannot use the server that already has the port.
 	for range maxStarts {
 		address := fmt.Sprint("127.0.0.1:", 25000+mathrand.IntN(1000))
 		s := connect(t, address, rand.Text())
-		cmd := exec.CommandContext(t.Context(), "minio", "server", "--quiet", "--address", address,
-			"--certs-dir", t.TempDir(), t.TempDir())
+		args := []string{"server", "--quiet", "--address", address, "--certs-dir", t.TempDir()}
+		cmd := exec.CommandContext(t.Context(), "minio", append(args, drives...)...)
 		cmd.Env = append(os.Environ(), "MINIO_ROOT_USER="+user, "MINIO_ROOT_PASSWORD="+s.secret,
 			"MINIO_BROWSER=off", "MINIO_UPDATE=off",
+			"MINIO_CI_CD=on", // lets pools use the root file system
 			"MINIO_KMS_SECRET_KEY="+KMSKey+":"+base64.StdEncoding.EncodeToString(make([]byte, 32)))
 		cmd.Stdout = &output
 		cmd.Stderr = &output

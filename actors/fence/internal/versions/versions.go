@@ -23,6 +23,28 @@ func New(token fence.Token) string {
 	return fmt.Sprintf("%d-%x", token, nonce)
 }
 
+// NewNumbered is like New, but the first half of the nonce is number, which must be below 2^32.
+// Names with the same token sort by their numbers.
+func NewNumbered(token fence.Token, number int64) string {
+	var nonce [nonceBytes / 2]byte
+	rand.Read(nonce[:]) // never fails
+	return fmt.Sprintf("%d-%016x%x", token, number, nonce)
+}
+
+// Number returns the number in a name from NewNumbered, and 0 for other names. It tells them apart
+// by the number's 32 leading zero bits.
+func Number(name string) int64 {
+	if Token(name) == 0 {
+		return 0
+	}
+	_, nonce, _ := strings.Cut(name, "-")
+	number, err := strconv.ParseUint(nonce[:nonceBytes], 16, 32)
+	if err != nil {
+		return 0
+	}
+	return int64(number)
+}
+
 // Token returns the token in a version name, or 0 if name does not have the form that New returns.
 func Token(name string) fence.Token {
 	digits, nonce, _ := strings.Cut(name, "-")
@@ -67,16 +89,6 @@ func ParseHistory(names []string) History {
 	}
 	slices.SortFunc(h, func(a, b Record) int { return cmp.Compare(a.Sequence, b.Sequence) })
 	return h
-}
-
-// At returns the version that was published at a position in the order of publication, and reports
-// whether h has a record of it.
-func (h History) At(sequence int64) (version string, ok bool) {
-	i := slices.IndexFunc(h, func(r Record) bool { return r.Sequence == sequence })
-	if i < 0 {
-		return "", false
-	}
-	return h[i].Version, true
 }
 
 // Expired returns a function that reports whether the holder of token may delete a version at time

@@ -86,6 +86,8 @@ func destinationError(ctx context.Context, dest string, err error) error {
 	case response.StatusCode == http.StatusForbidden:
 		return cli.Exitf(cli.ExitForbidden, "%w\nCheck the AWS credentials and the bucket's policy. "+
 			"If it requires encryption, publish with --sse.", err)
+	case wrongRegion(response):
+		return cli.Exitf(cli.ExitConfig, "%w\nThe bucket is in another region. Set AWS_REGION=%s.", err, response.Region)
 	case response.StatusCode == http.StatusNotImplemented:
 		return &cli.CodeError{Code: cli.ExitConfig, Err: err}
 	case errors.Is(err, fence.ErrOutcomeUnknown):
@@ -111,4 +113,15 @@ func destinationError(ctx context.Context, dest string, err error) error {
 		return &cli.CodeError{Code: cli.ExitUnavailable, Err: err}
 	}
 	return err
+}
+
+// wrongRegion reports whether response rejects a request for its region, and names the right one.
+// Amazon S3 also names the region in responses that have other causes.
+func wrongRegion(response minio.ErrorResponse) bool {
+	switch response.Code {
+	case "PermanentRedirect", "TemporaryRedirect", "IllegalLocationConstraintException",
+		minio.AuthorizationHeaderMalformed, minio.InvalidRegion:
+		return response.Region != ""
+	}
+	return false
 }
