@@ -77,9 +77,9 @@ func openConsole(t *testing.T, url, fragment string) *consoleTab {
 // newTab opens the console again, in the same browser profile.
 func (p *consoleTab) newTab() *consoleTab { return openTab(p.ctx, p.t, p.url, "") }
 
-func openTab(parent context.Context, t *testing.T, url, fragment string, options ...chromedp.ContextOption) *consoleTab {
+func openTab(parent context.Context, t *testing.T, url, fragment string, opts ...chromedp.ContextOption) *consoleTab {
 	t.Helper()
-	ctx, cancel := chromedp.NewContext(parent, options...)
+	ctx, cancel := chromedp.NewContext(parent, opts...)
 	var mu sync.Mutex
 	var failures []string
 	t.Cleanup(func() {
