@@ -155,7 +155,7 @@ func TestP5_TokenSurvivesDeletedManifest(t *testing.T) {
 	h.wantCurrent("new")
 }
 
-func TestOnlyReadersGetByWithoutListing(t *testing.T) {
+func TestOnlyResolveWorksWithoutListing(t *testing.T) {
 	h := newFakeHarness(t)
 	h.publish(1, "old", nil)
 	isListing := func(r request) bool { return r.query.Get("prefix") == ".fence/receipts/" }
@@ -166,6 +166,33 @@ func TestOnlyReadersGetByWithoutListing(t *testing.T) {
 	if _, err := denied.serve.publisher(t).Publish(t.Context(), "s", 2, namedSource(t, "new")); err == nil {
 		t.Error("Publish succeeded without seeing the receipts")
 	}
+}
+
+func TestP6_PruneConfirmsCurrentVersion(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newFakeHarness(t)
+		applyStale := h.abandon(1, "stale")
+		applyNew := h.abandon(2, "new")
+		applyNew()
+		h.prune(2, 1)
+		h.wantVersions("new")
+		applyStale()
+		h.wantCurrent("new")
+	})
+}
+
+func TestP6_PruneSparesHigherRanks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newFakeHarness(t)
+		applyLow := h.abandon(1, "low")
+		applyHigh := h.abandon(1, "high")
+		applyHigh()
+		h.abandon(1, "highest") // records "high" in the history
+		applyLow()
+		h.prune(1, 1)
+		applyHigh()
+		h.wantCurrent("high")
+	})
 }
 
 func TestP6_KeepCountsEachVersionOnce(t *testing.T) {

@@ -67,7 +67,8 @@ type simulation struct {
 	now    int
 	step   int // counts events, and orders the observations
 
-	faultOdds int // one in this many requests fails
+	atomic    bool // conditional writes are atomic, and the observer may read only the manifest
+	faultOdds int  // one in this many requests fails
 	attempts  []*attempt
 	deleted   map[string]int // the step at which each version's file was first deleted
 	observer  *Publisher     // its requests take no time
@@ -90,7 +91,13 @@ type attempt struct {
 }
 
 func (s *simulation) run(sources []*fence.Source) {
-	s.observer = transport(s.store.serve).publisher(s.t)
+	s.atomic = s.random.IntN(8) == 0
+	s.observer = transport(func(r request) *http.Response {
+		if s.atomic && r.key != manifestKey {
+			return respondError(http.StatusForbidden, "AccessDenied")
+		}
+		return s.store.serve(r)
+	}).publisher(s.t)
 	s.faultOdds = 10 << s.random.IntN(5)
 	tokens := 1 + s.random.Int64N(3)
 	for range 2 + s.random.IntN(maxPublications-1) {
@@ -201,7 +208,10 @@ func (s *simulation) send(name string, r request, kill func(), resume func(*http
 
 // apply applies r, and checks what a reader sees if r may have changed that.
 func (s *simulation) apply(r request) *http.Response {
-	if r.isSwitch() && s.store.check(r) != nil {
+	if rejection := s.store.check(r); rejection != nil && r.isSwitch() {
+		if s.atomic {
+			return rejection
+		}
 		s.lostUpdates++
 	}
 	deletesFiles := r.query.Has("delete")
