@@ -1,18 +1,34 @@
 // The API key of the signed-in user. It is kept in sessionStorage, which belongs to one origin. A
 // cookie would be sent to every port of the host, and localStorage would outlast the browser.
 //
-// Each tab has its own sessionStorage, so the tabs tell each other when the key changes.
+// Each tab has its own sessionStorage, so the tabs tell each other when the key changes. A tab
+// that is unloaded or shows another site misses that message. So localStorage has the time of the
+// last sign-out, and a stored key is valid only until that time changes.
 
 // The path separates the consoles of several services behind one proxy.
 const name = `lkactor key ${location.pathname}`;
+const signOutName = `lkactor sign-out ${location.pathname}`;
 const tabs = new BroadcastChannel(name);
 
 let key = readStored();
 let onChange;
 
+function lastSignOut() {
+  return localStorage.getItem(signOutName) ?? "never";
+}
+
+function recordSignOut() {
+  try {
+    localStorage.setItem(signOutName, Date.now());
+  } catch {
+    // See readStored.
+  }
+}
+
 // A browser that blocks site data throws. The key then lasts until the page is reloaded.
 function readStored() {
   try {
+    if (sessionStorage.getItem(signOutName) !== lastSignOut()) sessionStorage.removeItem(name);
     return sessionStorage.getItem(name);
   } catch {
     return null;
@@ -22,8 +38,12 @@ function readStored() {
 function remember(value) {
   key = value;
   try {
-    if (key === null) sessionStorage.removeItem(name);
-    else sessionStorage.setItem(name, key);
+    if (key === null) {
+      sessionStorage.removeItem(name);
+    } else {
+      sessionStorage.setItem(name, key);
+      sessionStorage.setItem(signOutName, lastSignOut());
+    }
   } catch {
     // See readStored.
   }
@@ -34,6 +54,7 @@ export const apiKey = () => key;
 
 /** Sets the API key in all tabs. Null signs the user out. */
 export function setAPIKey(value) {
+  if (value === null) recordSignOut();
   remember(value);
   tabs.postMessage({ key });
   onChange?.();

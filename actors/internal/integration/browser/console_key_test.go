@@ -68,3 +68,26 @@ func TestConsoleSendsNoKeyBeforeSignIn(t *testing.T) {
 	}})
 	openConsole(t, s.url, "").awaitText("header", "certified")
 }
+
+// A tab that shows another site, or that the browser has unloaded, gets no message from the others.
+func TestConsoleSignOutReachesAbsentTab(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, nil, server.Config{Authenticate: byRole})
+	first := openConsole(t, s.url, "")
+	first.signIn("admin")
+	first.awaitText("main", "In memory")
+	second := first.newTab()
+	second.awaitText("main", "In memory")
+
+	second.do(chromedp.Navigate("about:blank"))
+	first.click("button", "Sign out")
+	first.awaitText("h1", "Sign in")
+	second.do(chromedp.Navigate(s.url))
+	second.awaitText("h1", "Sign in")
+
+	first.signIn("viewer")
+	second.awaitText("main", "In memory")
+	first.do(chromedp.Navigate("about:blank"))
+	second.do(chromedp.Reload())
+	second.awaitText("main", "In memory")
+}
