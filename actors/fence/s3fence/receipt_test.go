@@ -155,6 +155,55 @@ func TestP5_TokenSurvivesDeletedManifest(t *testing.T) {
 	h.wantCurrent("new")
 }
 
+func TestP5_NoSuccessWithoutReceipt(t *testing.T) {
+	h := newFakeHarness(t)
+	isReceipt := func(r request) bool { return r.method == http.MethodPut && strings.HasPrefix(r.key, receiptsDir) }
+	h.intercept(isReceipt, func(request) *http.Response {
+		return respondError(http.StatusBadRequest, "QuotaExceeded")
+	}).publish(1, "new", fence.ErrOutcomeUnknown)
+}
+
+func TestP5_ResolveRereadsAfterReceiptIsPruned(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newFakeHarness(t)
+		applyStale := h.abandon(1, "stale")
+		h.publish(2, "old", nil)
+		applyStale()
+		readsReceipt := func(r request) bool { return strings.HasPrefix(r.key, receiptsDir) }
+		h.before(readsReceipt, func() {
+			h.publish(3, "new", nil)
+			h.prune(3, 1)
+		}).wantCurrent("new")
+	})
+}
+
+func TestP5_ResolveFailsIfListingFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newFakeHarness(t)
+		h.publish(1, "old", nil)
+		isListing := func(r request) bool { return r.query.Get("prefix") == receiptsDir }
+		busy := h.intercept(isListing, func(request) *http.Response {
+			return respondError(http.StatusServiceUnavailable, "SlowDown")
+		})
+		if current, err := busy.serve.publisher(t).Resolve(t.Context()); err == nil {
+			t.Errorf("Resolve returned %q without seeing the receipts", current.Location)
+		}
+	})
+}
+
+func TestOtherObjectsAmongReceiptsAreIgnored(t *testing.T) {
+	h := newFakeHarness(t)
+	const other = receiptsDir + ".keep" // sorts before every receipt
+	h.store[other] = "other"
+	h.publish(1, "old", nil)
+	h.publish(2, "new", nil)
+	h.prune(2, 1)
+	h.wantCurrent("new")
+	if h.store[other] == "" {
+		t.Errorf("Prune deleted %s", other)
+	}
+}
+
 func TestOnlyResolveWorksWithoutListing(t *testing.T) {
 	h := newFakeHarness(t)
 	h.publish(1, "old", nil)

@@ -115,8 +115,8 @@ func (s *simulation) run(sources []*fence.Source) {
 			s.trace = append(s.trace, fmt.Sprintf("publisher %d with token %d returns %v", i, a.token, a.err))
 			if a.err == nil {
 				s.successes++
-				s.resolve(ctx, s.observer)
 			}
+			s.resolve(s.t.Context(), s.observer)
 			// A publisher that has failed may prune too.
 			if ctx.Err() == nil && s.random.IntN(3) > 0 {
 				_ = p.Prune(ctx, "s", a.token, fence.Retention{Keep: 1})
@@ -223,7 +223,7 @@ func (s *simulation) apply(r request) *http.Response {
 		}
 	}
 	response := s.store.apply(r)
-	if r.isSwitch() || deletesFiles || r.method == http.MethodDelete {
+	if r.isSwitch() || deletesFiles || r.method != http.MethodGet && strings.HasPrefix(r.key, receiptsDir) {
 		s.resolve(s.t.Context(), s.observer)
 	}
 	return response
