@@ -72,7 +72,7 @@ func (p *Publisher) Prune(ctx context.Context, scope string, token fence.Token, 
 		return err
 	}
 	for _, name := range names {
-		if isRank(name) && current.rank().above(rank(name)) {
+		if rankPattern().MatchString(name) && current.rank().above(rank(name)) {
 			if err := p.remove(ctx, receiptsDir+name); err != nil {
 				return err
 			}

@@ -6,6 +6,7 @@ import (
 	"math"
 	"regexp"
 	"strings"
+	"sync"
 
 	"github.com/minio/minio-go/v7"
 
@@ -17,7 +18,9 @@ import (
 // version's receipt. Higher ranks sort first, because a store can list only in ascending order.
 type rank string
 
-var isRank = regexp.MustCompile(`^\d{19}_\d{19}_\d+-[0-9a-f]{32}$`).MatchString
+var rankPattern = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^\d{19}_\d{19}_\d+-[0-9a-f]{32}$`)
+})
 
 // rankOf returns the rank of a version that was published at a position in the sequence. The
 // position stands in for the number of a version that has none.
@@ -77,7 +80,7 @@ func (p *Publisher) highestReceipt(ctx context.Context) (rank, error) {
 		if object.Err != nil {
 			return "", listReceiptsError{object.Err}
 		}
-		if name := strings.TrimPrefix(object.Key, opts.Prefix); isRank(name) {
+		if name := strings.TrimPrefix(object.Key, opts.Prefix); rankPattern().MatchString(name) {
 			return rank(name), nil
 		}
 	}

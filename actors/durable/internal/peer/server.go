@@ -163,8 +163,8 @@ func (s *Server) authenticate(conn *inboundConn, h http.Header) (Sender, error) 
 	self := s.config.Self
 	from, to := parseSender(h)
 	if errors.Is(conn.denied, account.ErrDenied) {
-		return from, fmt.Errorf("member %q %w; give the members certificates, or start them with --all-accounts "+
-			"to admit every local account (embedded: Cluster.TLS or Cluster.AllAccounts)", self.Name, conn.denied)
+		return from, fmt.Errorf("member %q %w; give the members certificates with Cluster.TLS, or admit every "+
+			"local account with Cluster.AllAccounts", self.Name, conn.denied)
 	}
 	if conn.denied != nil {
 		_ = conn.Close() // the next connection gets a new lookup

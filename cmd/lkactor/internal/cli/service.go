@@ -118,6 +118,7 @@ func (e flagNamesError) Error() string {
 		"Cluster.Listen", "--cluster-listen",
 		"Cluster.Timeout", "--election-timeout",
 		"Cluster.Members", "--cluster",
+		"Cluster.AllAccounts", "--all-accounts",
 		"Cluster.TLS.RootCAs", "--cluster-ca",
 		"Cluster.TLS", "--cluster-ca, --cluster-cert and --cluster-key",
 		" (AddMember)", "",
