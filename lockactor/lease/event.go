@@ -108,11 +108,37 @@ type EventDetail struct {
 	Predecessor *ClientInfo // for EventQueued: the waiter whose position the request takes (N13)
 	Successor   *Successor  // for EventWithdrawn with CauseReplaced
 
+	Outcome Outcome // for EventClientEnded, if the client has reported one
+	// Locks has the locks that a deadlock's victim loses or, with an outcome, those that the job held
+	// at its end or had last asked for. It is sorted.
+	Locks []string
+
 	// These are set if a session's lease has expired. Any request that extends the session counts
 	// as a keepalive.
 	SessionTTL    Duration
 	LastKeepAlive Instant
 }
+
+// An Outcome is how a session's job has ended. No rule depends on it. The zero value is unknown.
+type Outcome struct {
+	Kind             OutcomeKind
+	ExitCode, Signal uint32 // of a job that is a program
+}
+
+// An OutcomeKind has the same values as the enum in the network API.
+type OutcomeKind uint8
+
+// The ways in which a job can end.
+const (
+	Succeeded OutcomeKind = iota + 1
+	Failed
+	Panicked
+	Canceled
+	LeaseLost
+)
+
+// IsFailure reports whether the job is known not to have succeeded.
+func (o Outcome) IsFailure() bool { return o.Kind > Succeeded }
 
 // A Successor is the higher version that has replaced a request (N13).
 type Successor struct {

@@ -1,6 +1,7 @@
 package feed
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -47,6 +48,9 @@ func (e *loggedEvent) size() int {
 	}
 	if d := e.Detail; d != nil {
 		size += len(d.Key)
+		for _, lock := range d.Locks {
+			size += len(lock)
+		}
 		if d.Deadlock != nil {
 			const edgeBytes = 64
 			size += len(d.Deadlock.Through) * edgeBytes
@@ -58,7 +62,7 @@ func (e *loggedEvent) size() int {
 // redacted returns e as the user may see it.
 func (e *loggedEvent) redacted(revision uint64, user *access.User) *pb.Event {
 	out := wire.Event(&e.Event, revision, e.epoch)
-	wire.RedactDeadlock(out, user)
+	wire.Redact(out, user)
 	return out
 }
 
@@ -119,13 +123,16 @@ func (f *filter) matchesEntry(e *lease.Entry) bool {
 	if f.sessionID != "" && (e.Client == nil || e.Client.ID != f.sessionID) {
 		return false
 	}
-	for _, prefix := range f.visible {
-		if strings.HasPrefix(e.Lock, prefix) {
-			return true
-		}
-	}
+	return f.seesEntry(e)
+}
+
+func (f *filter) seesEntry(e *lease.Entry) bool {
 	// An event without a lock is about a session, and users always see their own sessions.
-	return e.Lock == "" && f.prefix == "" && e.Client.User == f.user.Name
+	return f.sees(e.Lock) || e.Lock == "" && f.prefix == "" && e.Client.User == f.user.Name
+}
+
+func (f *filter) sees(lock string) bool {
+	return slices.ContainsFunc(f.visible, func(prefix string) bool { return strings.HasPrefix(lock, prefix) })
 }
 
 // A Cursor is the position of one ListEvents request in the log of a [Feed] (A4).

@@ -34,6 +34,7 @@ type interval struct {
 	latest     int64
 	once       string
 	successor  *lease.Successor
+	outcome    lease.Outcome
 }
 
 // A timeline is the recent history of one lock.
@@ -55,7 +56,8 @@ type timelines struct {
 	joined map[string]lease.Instant
 }
 
-// record adds an interval to the lock's timeline if e ends a lease or a wait.
+// record adds an interval to the lock's timeline if e ends a lease or a wait, and adds the outcome of
+// a job to its intervals.
 func (ts *timelines) record(e *lease.Event) {
 	switch {
 	case e.Type == lease.EventQueued && e.InSet():
@@ -68,10 +70,28 @@ func (ts *timelines) record(e *lease.Event) {
 		if start, ok := ts.leaveQueue(e); ok && e.Cause != lease.CauseMoved {
 			ts.addEnd(e, start)
 		}
+	case e.Type == lease.EventClientEnded && e.Detail != nil:
+		for _, lock := range e.Detail.Locks {
+			ts.addOutcome(lock, e.Client, e.Detail.Outcome)
+		}
 	case e.FromQueue:
 		if start, ok := ts.leaveQueue(e); ok {
 			// The session and the value are counted later, when the lease ends.
 			ts.add(e.Lock, interval{client: e.Client, start: start, end: e.At, latest: e.Latest, once: e.Once}, 0)
+		}
+	}
+}
+
+// addOutcome adds an outcome to the client's last interval on a lock, if it has one.
+func (ts *timelines) addOutcome(lock string, client *lease.ClientInfo, outcome lease.Outcome) {
+	t := ts.byLock[lock]
+	if t == nil {
+		return
+	}
+	for i := t.len - 1; i >= 0; i-- {
+		if past := &t.at(i).item; past.client == client {
+			past.outcome = outcome
+			return
 		}
 	}
 }
@@ -156,6 +176,7 @@ func (f *Feed) Timeline(lock string, now lease.Instant) []*pb.Interval {
 			Latest:    past.latest,
 			Once:      past.once,
 			Successor: wire.Successor(past.successor),
+			Outcome:   wire.Outcome(past.outcome),
 		})
 	}
 	return out

@@ -35,7 +35,7 @@ func (v *view) admit(e *pb.Event) bool {
 		v.sessions.add(e.Session.Id)
 	}
 
-	wire.RedactDeadlock(e, v.user)
+	wire.Redact(e, v.user)
 	e.Deadlocked = slices.DeleteFunc(e.Deadlocked, func(s *pb.SessionInfo) bool { return !v.owns(s.User) })
 	if e.Error != nil && e.Error.Reason != pb.Reason_REASON_UNSPECIFIED && !v.owns(e.User) {
 		e.Error.Message = DescribeReason(e.Error.Reason) // the message may name another lock
@@ -53,7 +53,9 @@ func (v *view) sees(e *pb.Event) bool {
 	if e.Lock != "" {
 		return v.user.Has(access.RoleViewer, e.Lock)
 	}
-	return v.owns(e.Session.GetUser()) || v.owns(e.User) || v.sessions.has([]byte(e.Session.GetId()))
+	isVisible := func(lock string) bool { return v.user.Has(access.RoleViewer, lock) }
+	usesVisibleLock := v.sessions.has([]byte(e.Session.GetId())) || slices.ContainsFunc(e.Locks, isVisible)
+	return v.owns(e.Session.GetUser()) || v.owns(e.User) || usesVisibleLock
 }
 
 func (v *view) owns(user string) bool { return user != "" && user == v.user.Name }
@@ -77,6 +79,11 @@ func (s *recentSet) add(name string) {
 }
 
 func (s *recentSet) has(name []byte) bool { return s.current[string(name)] || s.previous[string(name)] }
+
+func (s *recentSet) remove(name []byte) {
+	delete(s.current, string(name))
+	delete(s.previous, string(name))
+}
 
 func (s *recentSet) nextFile() {
 	s.previous = s.current

@@ -45,8 +45,14 @@ func (m *Machine) addSession(info *lease.ClientInfo) *clientRecord {
 }
 
 // removeSession deletes a session that no longer holds or awaits a lock.
-func (m *Machine) removeSession(c *clientRecord, cause lease.Cause) {
-	m.emitClientEvent(lease.EventClientEnded, cause, c)
+func (m *Machine) removeSession(c *clientRecord, cause lease.Cause, detail *lease.EventDetail) {
+	m.emit(&lease.Event{
+		Type:   lease.EventClientEnded,
+		Cause:  cause,
+		At:     m.now,
+		Entry:  lease.Entry{Client: c.info},
+		Detail: detail,
+	})
 	m.sessionDeadlines.set(c.info.Index, lease.Never)
 	m.live.sessions.byName.Delete(c.info)
 	m.live.sessions.byUser.Delete(c.info)
@@ -106,8 +112,32 @@ func (m *Machine) closeSession(req *pb.CloseSessionRequest) *pb.Response {
 	if req.Expired {
 		cause = lease.CauseSessionExpired
 	}
-	m.end([]*clientRecord{c}, cause, nil)
+	m.end([]*clientRecord{c}, cause, nil, describeOutcome(req, c, resp.Leases))
 	return &pb.Response{Result: &pb.Response_CloseSession{CloseSession: resp}}
+}
+
+// describeOutcome returns the detail of the event that ends c, which holds the given leases. It
+// returns nil if req has no outcome.
+func describeOutcome(req *pb.CloseSessionRequest, c *clientRecord, held []*pb.Lease) *lease.EventDetail {
+	o := req.Outcome
+	if o.GetKind() <= 0 || o.Kind > pb.OutcomeKind_OUTCOME_KIND_LEASE_LOST { // a later client may have more
+		return nil
+	}
+	detail := &lease.EventDetail{
+		Outcome: lease.Outcome{Kind: lease.OutcomeKind(o.Kind), ExitCode: o.ExitCode, Signal: o.Signal},
+	}
+	if detail.Outcome.Kind == lease.Succeeded && len(held) < int(req.HeldLeases) {
+		detail.Outcome.Kind = lease.LeaseLost
+	}
+	for _, l := range held {
+		detail.Locks = append(detail.Locks, l.Lock)
+	}
+	for _, claim := range c.Session.Last.Claims {
+		detail.Locks = append(detail.Locks, claim.Lock)
+	}
+	slices.Sort(detail.Locks)
+	detail.Locks = slices.Compact(detail.Locks)
+	return detail
 }
 
 func (m *Machine) acquire(req *pb.AcquireRequest) *pb.Response {
@@ -294,7 +324,7 @@ func (m *Machine) revokeSession(req *pb.RevokeSessionRequest) *pb.Response {
 	m.withdraw(c, lease.CauseRevoked)
 	m.revokeAll(c, lease.CauseRevoked)
 	if req.Force {
-		m.end([]*clientRecord{c}, lease.CauseRevoked, nil)
+		m.end([]*clientRecord{c}, lease.CauseRevoked, nil, nil)
 	}
 	resp := &pb.RevokeSessionResponse{Leases: m.describeLeases(c)}
 	return &pb.Response{Result: &pb.Response_RevokeSession{RevokeSession: resp}}

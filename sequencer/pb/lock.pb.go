@@ -314,7 +314,13 @@ type CloseSessionRequest struct {
 	SessionId string                 `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	// The client has given up its leases because it could not extend them in time. The events get
 	// CAUSE_SESSION_EXPIRED, and nothing else differs (N7).
-	Expired       bool `protobuf:"varint,2,opt,name=expired,proto3" json:"expired,omitempty"`
+	Expired bool `protobuf:"varint,2,opt,name=expired,proto3" json:"expired,omitempty"`
+	// How the session's job has ended. It is only recorded, and changes no result (A6). Leave it unset
+	// if the session ran no job, or if the job was skipped.
+	Outcome *Outcome `protobuf:"bytes,3,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	// The number of leases that the client believes it still holds. If the session has fewer, the
+	// response makes the job fail (N3), so a success is recorded as OUTCOME_KIND_LEASE_LOST.
+	HeldLeases    uint32 `protobuf:"varint,4,opt,name=held_leases,json=heldLeases,proto3" json:"held_leases,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -361,6 +367,20 @@ func (x *CloseSessionRequest) GetExpired() bool {
 		return x.Expired
 	}
 	return false
+}
+
+func (x *CloseSessionRequest) GetOutcome() *Outcome {
+	if x != nil {
+		return x.Outcome
+	}
+	return nil
+}
+
+func (x *CloseSessionRequest) GetHeldLeases() uint32 {
+	if x != nil {
+		return x.HeldLeases
+	}
+	return 0
 }
 
 type CloseSessionResponse struct {
@@ -2414,9 +2434,9 @@ func (x *ListEventsResponse) GetRevision() uint64 {
 
 type ListProblemsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// If set, return only the problems of this lock.
+	// If set, return only the problems that concern this lock, such as a deadlock through it.
 	Lock string `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`
-	// If set, return only the problems of this session. A rejected write has no session.
+	// If set, return only the problems that concern this session. A rejected write has no session.
 	SessionId string `protobuf:"bytes,2,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	// The maximum length of each list. The default and maximum are 1,000.
 	PageSize uint32 `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
@@ -2496,8 +2516,11 @@ type ListProblemsResponse struct {
 	// only the service's first 8,192 are examined. max_revision does not apply to them.
 	RefusingLeases []*RefusingLease `protobuf:"bytes,4,rep,name=refusing_leases,json=refusingLeases,proto3" json:"refusing_leases,omitempty"`
 	// The leases that a user has revoked: EVENT_TYPE_REVOKED, or EVENT_TYPE_LEASE_ENDED for force.
-	// A wait that ended because its session was revoked is EVENT_TYPE_WITHDRAWN.
-	Revocations   []*Event `protobuf:"bytes,5,rep,name=revocations,proto3" json:"revocations,omitempty"`
+	// A wait that ended because its session was revoked is EVENT_TYPE_WITHDRAWN, and a minimum hold
+	// that was cleared is EVENT_TYPE_MIN_HOLD_ENDED.
+	Revocations []*Event `protobuf:"bytes,5,rep,name=revocations,proto3" json:"revocations,omitempty"`
+	// The EVENT_TYPE_SESSION_ENDED of each job whose outcome is not a success.
+	FailedJobs    []*Event `protobuf:"bytes,6,rep,name=failed_jobs,json=failedJobs,proto3" json:"failed_jobs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2563,6 +2586,13 @@ func (x *ListProblemsResponse) GetRefusingLeases() []*RefusingLease {
 func (x *ListProblemsResponse) GetRevocations() []*Event {
 	if x != nil {
 		return x.Revocations
+	}
+	return nil
+}
+
+func (x *ListProblemsResponse) GetFailedJobs() []*Event {
+	if x != nil {
+		return x.FailedJobs
 	}
 	return nil
 }
@@ -4403,11 +4433,14 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\x06leases\x18\x01 \x03(\v2\x11.lkactor.v1.LeaseR\x06leases\x12\x19\n" +
 	"\blast_seq\x18\x02 \x01(\x04R\alastSeq\x12:\n" +
 	"\vlast_status\x18\x03 \x01(\x0e2\x19.lkactor.v1.AcquireStatusR\n" +
-	"lastStatus\"N\n" +
+	"lastStatus\"\x9e\x01\n" +
 	"\x13CloseSessionRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x18\n" +
-	"\aexpired\x18\x02 \x01(\bR\aexpired\"Y\n" +
+	"\aexpired\x18\x02 \x01(\bR\aexpired\x12-\n" +
+	"\aoutcome\x18\x03 \x01(\v2\x13.lkactor.v1.OutcomeR\aoutcome\x12\x1f\n" +
+	"\vheld_leases\x18\x04 \x01(\rR\n" +
+	"heldLeases\"Y\n" +
 	"\x14CloseSessionResponse\x12\x16\n" +
 	"\x06closed\x18\x01 \x01(\bR\x06closed\x12)\n" +
 	"\x06leases\x18\x02 \x03(\v2\x11.lkactor.v1.LeaseR\x06leases\"\xbd\x03\n" +
@@ -4579,13 +4612,15 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\n" +
 	"session_id\x18\x02 \x01(\tR\tsessionId\x12\x1b\n" +
 	"\tpage_size\x18\x03 \x01(\rR\bpageSize\x12!\n" +
-	"\fmax_revision\x18\x04 \x01(\x04R\vmaxRevision\"\xab\x02\n" +
+	"\fmax_revision\x18\x04 \x01(\x04R\vmaxRevision\"\xdf\x02\n" +
 	"\x14ListProblemsResponse\x12/\n" +
 	"\tdeadlocks\x18\x01 \x03(\v2\x11.lkactor.v1.EventR\tdeadlocks\x12-\n" +
 	"\bexpiries\x18\x02 \x03(\v2\x11.lkactor.v1.EventR\bexpiries\x12:\n" +
 	"\x0frejected_writes\x18\x03 \x03(\v2\x11.lkactor.v1.EventR\x0erejectedWrites\x12B\n" +
 	"\x0frefusing_leases\x18\x04 \x03(\v2\x19.lkactor.v1.RefusingLeaseR\x0erefusingLeases\x123\n" +
-	"\vrevocations\x18\x05 \x03(\v2\x11.lkactor.v1.EventR\vrevocations\"\xfa\x01\n" +
+	"\vrevocations\x18\x05 \x03(\v2\x11.lkactor.v1.EventR\vrevocations\x122\n" +
+	"\vfailed_jobs\x18\x06 \x03(\v2\x11.lkactor.v1.EventR\n" +
+	"failedJobs\"\xfa\x01\n" +
 	"\rRefusingLease\x12\x12\n" +
 	"\x04lock\x18\x01 \x01(\tR\x04lock\x121\n" +
 	"\asession\x18\x02 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\x12\x14\n" +
@@ -4817,23 +4852,24 @@ var file_lkactor_v1_lock_proto_goTypes = []any{
 	(*durationpb.Duration)(nil),        // 57: google.protobuf.Duration
 	(*Lease)(nil),                      // 58: lkactor.v1.Lease
 	(AcquireStatus)(0),                 // 59: lkactor.v1.AcquireStatus
-	(Mode)(0),                          // 60: lkactor.v1.Mode
-	(*Holder)(nil),                     // 61: lkactor.v1.Holder
-	(*MinHold)(nil),                    // 62: lkactor.v1.MinHold
-	(*WaitEdge)(nil),                   // 63: lkactor.v1.WaitEdge
-	(*Lock)(nil),                       // 64: lkactor.v1.Lock
-	(*Interval)(nil),                   // 65: lkactor.v1.Interval
-	(*Session)(nil),                    // 66: lkactor.v1.Session
-	(*Event)(nil),                      // 67: lkactor.v1.Event
-	(*SessionInfo)(nil),                // 68: lkactor.v1.SessionInfo
-	(*RevokeRequest)(nil),              // 69: lkactor.v1.RevokeRequest
-	(*RevokeSessionRequest)(nil),       // 70: lkactor.v1.RevokeSessionRequest
-	(*ResizeRequest)(nil),              // 71: lkactor.v1.ResizeRequest
-	(*Error)(nil),                      // 72: lkactor.v1.Error
-	(*RevokeResponse)(nil),             // 73: lkactor.v1.RevokeResponse
-	(*RevokeSessionResponse)(nil),      // 74: lkactor.v1.RevokeSessionResponse
-	(*ResizeResponse)(nil),             // 75: lkactor.v1.ResizeResponse
-	(*Waiter)(nil),                     // 76: lkactor.v1.Waiter
+	(*Outcome)(nil),                    // 60: lkactor.v1.Outcome
+	(Mode)(0),                          // 61: lkactor.v1.Mode
+	(*Holder)(nil),                     // 62: lkactor.v1.Holder
+	(*MinHold)(nil),                    // 63: lkactor.v1.MinHold
+	(*WaitEdge)(nil),                   // 64: lkactor.v1.WaitEdge
+	(*Lock)(nil),                       // 65: lkactor.v1.Lock
+	(*Interval)(nil),                   // 66: lkactor.v1.Interval
+	(*Session)(nil),                    // 67: lkactor.v1.Session
+	(*Event)(nil),                      // 68: lkactor.v1.Event
+	(*SessionInfo)(nil),                // 69: lkactor.v1.SessionInfo
+	(*RevokeRequest)(nil),              // 70: lkactor.v1.RevokeRequest
+	(*RevokeSessionRequest)(nil),       // 71: lkactor.v1.RevokeSessionRequest
+	(*ResizeRequest)(nil),              // 72: lkactor.v1.ResizeRequest
+	(*Error)(nil),                      // 73: lkactor.v1.Error
+	(*RevokeResponse)(nil),             // 74: lkactor.v1.RevokeResponse
+	(*RevokeSessionResponse)(nil),      // 75: lkactor.v1.RevokeSessionResponse
+	(*ResizeResponse)(nil),             // 76: lkactor.v1.ResizeResponse
+	(*Waiter)(nil),                     // 77: lkactor.v1.Waiter
 }
 var file_lkactor_v1_lock_proto_depIdxs = []int32{
 	57,  // 0: lkactor.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
@@ -4841,160 +4877,162 @@ var file_lkactor_v1_lock_proto_depIdxs = []int32{
 	57,  // 2: lkactor.v1.KeepAliveRequest.ttl:type_name -> google.protobuf.Duration
 	58,  // 3: lkactor.v1.KeepAliveResponse.leases:type_name -> lkactor.v1.Lease
 	59,  // 4: lkactor.v1.KeepAliveResponse.last_status:type_name -> lkactor.v1.AcquireStatus
-	58,  // 5: lkactor.v1.CloseSessionResponse.leases:type_name -> lkactor.v1.Lease
-	60,  // 6: lkactor.v1.AcquireRequest.mode:type_name -> lkactor.v1.Mode
-	57,  // 7: lkactor.v1.AcquireRequest.ttl:type_name -> google.protobuf.Duration
-	57,  // 8: lkactor.v1.AcquireRequest.min_hold:type_name -> google.protobuf.Duration
-	57,  // 9: lkactor.v1.AcquireRequest.poll_timeout:type_name -> google.protobuf.Duration
-	8,   // 10: lkactor.v1.AcquireRequest.locks:type_name -> lkactor.v1.Claim
-	60,  // 11: lkactor.v1.Claim.mode:type_name -> lkactor.v1.Mode
-	57,  // 12: lkactor.v1.Claim.ttl:type_name -> google.protobuf.Duration
-	57,  // 13: lkactor.v1.Claim.min_hold:type_name -> google.protobuf.Duration
-	59,  // 14: lkactor.v1.AcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
-	58,  // 15: lkactor.v1.AcquireResponse.lease:type_name -> lkactor.v1.Lease
-	61,  // 16: lkactor.v1.AcquireResponse.holders:type_name -> lkactor.v1.Holder
-	62,  // 17: lkactor.v1.AcquireResponse.min_hold:type_name -> lkactor.v1.MinHold
-	63,  // 18: lkactor.v1.AcquireResponse.cycle:type_name -> lkactor.v1.WaitEdge
-	58,  // 19: lkactor.v1.AcquireResponse.leases:type_name -> lkactor.v1.Lease
-	59,  // 20: lkactor.v1.CancelAcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
-	57,  // 21: lkactor.v1.RenewRequest.ttl:type_name -> google.protobuf.Duration
-	58,  // 22: lkactor.v1.RenewResponse.lease:type_name -> lkactor.v1.Lease
-	64,  // 23: lkactor.v1.GetLockResponse.lock:type_name -> lkactor.v1.Lock
-	65,  // 24: lkactor.v1.GetLockResponse.timeline:type_name -> lkactor.v1.Interval
-	66,  // 25: lkactor.v1.GetSessionResponse.session:type_name -> lkactor.v1.Session
-	64,  // 26: lkactor.v1.GetSessionResponse.contended:type_name -> lkactor.v1.Lock
-	50,  // 27: lkactor.v1.GetSessionResponse.blocked:type_name -> lkactor.v1.GetSessionResponse.Blocked
-	64,  // 28: lkactor.v1.ListLocksResponse.locks:type_name -> lkactor.v1.Lock
-	0,   // 29: lkactor.v1.ListSessionsRequest.state:type_name -> lkactor.v1.ListSessionsRequest.State
-	66,  // 30: lkactor.v1.ListSessionsResponse.sessions:type_name -> lkactor.v1.Session
-	51,  // 31: lkactor.v1.GetWaitChainResponse.links:type_name -> lkactor.v1.GetWaitChainResponse.Link
-	57,  // 32: lkactor.v1.ListEventsRequest.poll_timeout:type_name -> google.protobuf.Duration
-	67,  // 33: lkactor.v1.ListEventsResponse.events:type_name -> lkactor.v1.Event
-	67,  // 34: lkactor.v1.ListProblemsResponse.deadlocks:type_name -> lkactor.v1.Event
-	67,  // 35: lkactor.v1.ListProblemsResponse.expiries:type_name -> lkactor.v1.Event
-	67,  // 36: lkactor.v1.ListProblemsResponse.rejected_writes:type_name -> lkactor.v1.Event
-	38,  // 37: lkactor.v1.ListProblemsResponse.refusing_leases:type_name -> lkactor.v1.RefusingLease
-	67,  // 38: lkactor.v1.ListProblemsResponse.revocations:type_name -> lkactor.v1.Event
-	68,  // 39: lkactor.v1.RefusingLease.session:type_name -> lkactor.v1.SessionInfo
-	57,  // 40: lkactor.v1.RefusingLease.held_for:type_name -> google.protobuf.Duration
-	57,  // 41: lkactor.v1.RefusingLease.refused_ago:type_name -> google.protobuf.Duration
-	52,  // 42: lkactor.v1.GetStatsResponse.totals:type_name -> lkactor.v1.GetStatsResponse.Totals
-	53,  // 43: lkactor.v1.GetStatsResponse.samples:type_name -> lkactor.v1.GetStatsResponse.Sample
-	57,  // 44: lkactor.v1.GetStatsResponse.sample_period:type_name -> google.protobuf.Duration
-	54,  // 45: lkactor.v1.GetStatsResponse.blockers:type_name -> lkactor.v1.GetStatsResponse.Blocker
-	54,  // 46: lkactor.v1.GetStatsResponse.roots:type_name -> lkactor.v1.GetStatsResponse.Blocker
-	55,  // 47: lkactor.v1.GetUserResponse.roles:type_name -> lkactor.v1.GetUserResponse.RolesEntry
-	57,  // 48: lkactor.v1.GetUserResponse.max_ttl:type_name -> google.protobuf.Duration
-	67,  // 49: lkactor.v1.WatchResponse.events:type_name -> lkactor.v1.Event
-	47,  // 50: lkactor.v1.BatchRequest.requests:type_name -> lkactor.v1.Request
-	56,  // 51: lkactor.v1.BatchResponse.items:type_name -> lkactor.v1.BatchResponse.Item
-	1,   // 52: lkactor.v1.Request.open_session:type_name -> lkactor.v1.OpenSessionRequest
-	3,   // 53: lkactor.v1.Request.keep_alive:type_name -> lkactor.v1.KeepAliveRequest
-	5,   // 54: lkactor.v1.Request.close_session:type_name -> lkactor.v1.CloseSessionRequest
-	7,   // 55: lkactor.v1.Request.acquire:type_name -> lkactor.v1.AcquireRequest
-	10,  // 56: lkactor.v1.Request.cancel_acquire:type_name -> lkactor.v1.CancelAcquireRequest
-	12,  // 57: lkactor.v1.Request.renew:type_name -> lkactor.v1.RenewRequest
-	14,  // 58: lkactor.v1.Request.release:type_name -> lkactor.v1.ReleaseRequest
-	18,  // 59: lkactor.v1.Request.write:type_name -> lkactor.v1.WriteRequest
-	20,  // 60: lkactor.v1.Request.delete:type_name -> lkactor.v1.DeleteRequest
-	69,  // 61: lkactor.v1.Request.revoke:type_name -> lkactor.v1.RevokeRequest
-	70,  // 62: lkactor.v1.Request.revoke_session:type_name -> lkactor.v1.RevokeSessionRequest
-	22,  // 63: lkactor.v1.Request.read:type_name -> lkactor.v1.ReadRequest
-	24,  // 64: lkactor.v1.Request.get_lock:type_name -> lkactor.v1.GetLockRequest
-	26,  // 65: lkactor.v1.Request.get_session:type_name -> lkactor.v1.GetSessionRequest
-	28,  // 66: lkactor.v1.Request.list_locks:type_name -> lkactor.v1.ListLocksRequest
-	30,  // 67: lkactor.v1.Request.list_sessions:type_name -> lkactor.v1.ListSessionsRequest
-	32,  // 68: lkactor.v1.Request.get_wait_chain:type_name -> lkactor.v1.GetWaitChainRequest
-	34,  // 69: lkactor.v1.Request.list_events:type_name -> lkactor.v1.ListEventsRequest
-	36,  // 70: lkactor.v1.Request.list_problems:type_name -> lkactor.v1.ListProblemsRequest
-	39,  // 71: lkactor.v1.Request.get_stats:type_name -> lkactor.v1.GetStatsRequest
-	16,  // 72: lkactor.v1.Request.mark_done:type_name -> lkactor.v1.MarkDoneRequest
-	71,  // 73: lkactor.v1.Request.resize:type_name -> lkactor.v1.ResizeRequest
-	72,  // 74: lkactor.v1.Response.error:type_name -> lkactor.v1.Error
-	2,   // 75: lkactor.v1.Response.open_session:type_name -> lkactor.v1.OpenSessionResponse
-	4,   // 76: lkactor.v1.Response.keep_alive:type_name -> lkactor.v1.KeepAliveResponse
-	6,   // 77: lkactor.v1.Response.close_session:type_name -> lkactor.v1.CloseSessionResponse
-	9,   // 78: lkactor.v1.Response.acquire:type_name -> lkactor.v1.AcquireResponse
-	11,  // 79: lkactor.v1.Response.cancel_acquire:type_name -> lkactor.v1.CancelAcquireResponse
-	13,  // 80: lkactor.v1.Response.renew:type_name -> lkactor.v1.RenewResponse
-	15,  // 81: lkactor.v1.Response.release:type_name -> lkactor.v1.ReleaseResponse
-	19,  // 82: lkactor.v1.Response.write:type_name -> lkactor.v1.WriteResponse
-	21,  // 83: lkactor.v1.Response.delete:type_name -> lkactor.v1.DeleteResponse
-	73,  // 84: lkactor.v1.Response.revoke:type_name -> lkactor.v1.RevokeResponse
-	74,  // 85: lkactor.v1.Response.revoke_session:type_name -> lkactor.v1.RevokeSessionResponse
-	23,  // 86: lkactor.v1.Response.read:type_name -> lkactor.v1.ReadResponse
-	25,  // 87: lkactor.v1.Response.get_lock:type_name -> lkactor.v1.GetLockResponse
-	27,  // 88: lkactor.v1.Response.get_session:type_name -> lkactor.v1.GetSessionResponse
-	29,  // 89: lkactor.v1.Response.list_locks:type_name -> lkactor.v1.ListLocksResponse
-	31,  // 90: lkactor.v1.Response.list_sessions:type_name -> lkactor.v1.ListSessionsResponse
-	33,  // 91: lkactor.v1.Response.get_wait_chain:type_name -> lkactor.v1.GetWaitChainResponse
-	35,  // 92: lkactor.v1.Response.list_events:type_name -> lkactor.v1.ListEventsResponse
-	37,  // 93: lkactor.v1.Response.list_problems:type_name -> lkactor.v1.ListProblemsResponse
-	40,  // 94: lkactor.v1.Response.get_stats:type_name -> lkactor.v1.GetStatsResponse
-	17,  // 95: lkactor.v1.Response.mark_done:type_name -> lkactor.v1.MarkDoneResponse
-	75,  // 96: lkactor.v1.Response.resize:type_name -> lkactor.v1.ResizeResponse
-	76,  // 97: lkactor.v1.GetSessionResponse.Blocked.waiter:type_name -> lkactor.v1.Waiter
-	68,  // 98: lkactor.v1.GetSessionResponse.Blocked.holder:type_name -> lkactor.v1.SessionInfo
-	76,  // 99: lkactor.v1.GetWaitChainResponse.Link.waiter:type_name -> lkactor.v1.Waiter
-	64,  // 100: lkactor.v1.GetWaitChainResponse.Link.lock:type_name -> lkactor.v1.Lock
-	57,  // 101: lkactor.v1.GetStatsResponse.Totals.longest_wait:type_name -> google.protobuf.Duration
-	57,  // 102: lkactor.v1.GetStatsResponse.Sample.mean_wait:type_name -> google.protobuf.Duration
-	57,  // 103: lkactor.v1.GetStatsResponse.Sample.max_wait:type_name -> google.protobuf.Duration
-	61,  // 104: lkactor.v1.GetStatsResponse.Blocker.holder:type_name -> lkactor.v1.Holder
-	57,  // 105: lkactor.v1.GetStatsResponse.Blocker.longest_wait:type_name -> google.protobuf.Duration
-	68,  // 106: lkactor.v1.GetStatsResponse.Blocker.chain_start:type_name -> lkactor.v1.SessionInfo
-	62,  // 107: lkactor.v1.GetStatsResponse.Blocker.min_hold:type_name -> lkactor.v1.MinHold
-	57,  // 108: lkactor.v1.GetStatsResponse.Blocker.longest_wait_behind:type_name -> google.protobuf.Duration
-	48,  // 109: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
-	1,   // 110: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
-	3,   // 111: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
-	5,   // 112: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
-	7,   // 113: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
-	10,  // 114: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
-	12,  // 115: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
-	14,  // 116: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
-	16,  // 117: lkactor.v1.LockService.MarkDone:input_type -> lkactor.v1.MarkDoneRequest
-	18,  // 118: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
-	20,  // 119: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
-	22,  // 120: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
-	24,  // 121: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
-	26,  // 122: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
-	28,  // 123: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
-	30,  // 124: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
-	32,  // 125: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
-	34,  // 126: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
-	36,  // 127: lkactor.v1.LockService.ListProblems:input_type -> lkactor.v1.ListProblemsRequest
-	39,  // 128: lkactor.v1.LockService.GetStats:input_type -> lkactor.v1.GetStatsRequest
-	41,  // 129: lkactor.v1.LockService.GetUser:input_type -> lkactor.v1.GetUserRequest
-	43,  // 130: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
-	45,  // 131: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
-	2,   // 132: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
-	4,   // 133: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
-	6,   // 134: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
-	9,   // 135: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
-	11,  // 136: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
-	13,  // 137: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
-	15,  // 138: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
-	17,  // 139: lkactor.v1.LockService.MarkDone:output_type -> lkactor.v1.MarkDoneResponse
-	19,  // 140: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
-	21,  // 141: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
-	23,  // 142: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
-	25,  // 143: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
-	27,  // 144: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
-	29,  // 145: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
-	31,  // 146: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
-	33,  // 147: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
-	35,  // 148: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
-	37,  // 149: lkactor.v1.LockService.ListProblems:output_type -> lkactor.v1.ListProblemsResponse
-	40,  // 150: lkactor.v1.LockService.GetStats:output_type -> lkactor.v1.GetStatsResponse
-	42,  // 151: lkactor.v1.LockService.GetUser:output_type -> lkactor.v1.GetUserResponse
-	44,  // 152: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
-	46,  // 153: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
-	132, // [132:154] is the sub-list for method output_type
-	110, // [110:132] is the sub-list for method input_type
-	110, // [110:110] is the sub-list for extension type_name
-	110, // [110:110] is the sub-list for extension extendee
-	0,   // [0:110] is the sub-list for field type_name
+	60,  // 5: lkactor.v1.CloseSessionRequest.outcome:type_name -> lkactor.v1.Outcome
+	58,  // 6: lkactor.v1.CloseSessionResponse.leases:type_name -> lkactor.v1.Lease
+	61,  // 7: lkactor.v1.AcquireRequest.mode:type_name -> lkactor.v1.Mode
+	57,  // 8: lkactor.v1.AcquireRequest.ttl:type_name -> google.protobuf.Duration
+	57,  // 9: lkactor.v1.AcquireRequest.min_hold:type_name -> google.protobuf.Duration
+	57,  // 10: lkactor.v1.AcquireRequest.poll_timeout:type_name -> google.protobuf.Duration
+	8,   // 11: lkactor.v1.AcquireRequest.locks:type_name -> lkactor.v1.Claim
+	61,  // 12: lkactor.v1.Claim.mode:type_name -> lkactor.v1.Mode
+	57,  // 13: lkactor.v1.Claim.ttl:type_name -> google.protobuf.Duration
+	57,  // 14: lkactor.v1.Claim.min_hold:type_name -> google.protobuf.Duration
+	59,  // 15: lkactor.v1.AcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
+	58,  // 16: lkactor.v1.AcquireResponse.lease:type_name -> lkactor.v1.Lease
+	62,  // 17: lkactor.v1.AcquireResponse.holders:type_name -> lkactor.v1.Holder
+	63,  // 18: lkactor.v1.AcquireResponse.min_hold:type_name -> lkactor.v1.MinHold
+	64,  // 19: lkactor.v1.AcquireResponse.cycle:type_name -> lkactor.v1.WaitEdge
+	58,  // 20: lkactor.v1.AcquireResponse.leases:type_name -> lkactor.v1.Lease
+	59,  // 21: lkactor.v1.CancelAcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
+	57,  // 22: lkactor.v1.RenewRequest.ttl:type_name -> google.protobuf.Duration
+	58,  // 23: lkactor.v1.RenewResponse.lease:type_name -> lkactor.v1.Lease
+	65,  // 24: lkactor.v1.GetLockResponse.lock:type_name -> lkactor.v1.Lock
+	66,  // 25: lkactor.v1.GetLockResponse.timeline:type_name -> lkactor.v1.Interval
+	67,  // 26: lkactor.v1.GetSessionResponse.session:type_name -> lkactor.v1.Session
+	65,  // 27: lkactor.v1.GetSessionResponse.contended:type_name -> lkactor.v1.Lock
+	50,  // 28: lkactor.v1.GetSessionResponse.blocked:type_name -> lkactor.v1.GetSessionResponse.Blocked
+	65,  // 29: lkactor.v1.ListLocksResponse.locks:type_name -> lkactor.v1.Lock
+	0,   // 30: lkactor.v1.ListSessionsRequest.state:type_name -> lkactor.v1.ListSessionsRequest.State
+	67,  // 31: lkactor.v1.ListSessionsResponse.sessions:type_name -> lkactor.v1.Session
+	51,  // 32: lkactor.v1.GetWaitChainResponse.links:type_name -> lkactor.v1.GetWaitChainResponse.Link
+	57,  // 33: lkactor.v1.ListEventsRequest.poll_timeout:type_name -> google.protobuf.Duration
+	68,  // 34: lkactor.v1.ListEventsResponse.events:type_name -> lkactor.v1.Event
+	68,  // 35: lkactor.v1.ListProblemsResponse.deadlocks:type_name -> lkactor.v1.Event
+	68,  // 36: lkactor.v1.ListProblemsResponse.expiries:type_name -> lkactor.v1.Event
+	68,  // 37: lkactor.v1.ListProblemsResponse.rejected_writes:type_name -> lkactor.v1.Event
+	38,  // 38: lkactor.v1.ListProblemsResponse.refusing_leases:type_name -> lkactor.v1.RefusingLease
+	68,  // 39: lkactor.v1.ListProblemsResponse.revocations:type_name -> lkactor.v1.Event
+	68,  // 40: lkactor.v1.ListProblemsResponse.failed_jobs:type_name -> lkactor.v1.Event
+	69,  // 41: lkactor.v1.RefusingLease.session:type_name -> lkactor.v1.SessionInfo
+	57,  // 42: lkactor.v1.RefusingLease.held_for:type_name -> google.protobuf.Duration
+	57,  // 43: lkactor.v1.RefusingLease.refused_ago:type_name -> google.protobuf.Duration
+	52,  // 44: lkactor.v1.GetStatsResponse.totals:type_name -> lkactor.v1.GetStatsResponse.Totals
+	53,  // 45: lkactor.v1.GetStatsResponse.samples:type_name -> lkactor.v1.GetStatsResponse.Sample
+	57,  // 46: lkactor.v1.GetStatsResponse.sample_period:type_name -> google.protobuf.Duration
+	54,  // 47: lkactor.v1.GetStatsResponse.blockers:type_name -> lkactor.v1.GetStatsResponse.Blocker
+	54,  // 48: lkactor.v1.GetStatsResponse.roots:type_name -> lkactor.v1.GetStatsResponse.Blocker
+	55,  // 49: lkactor.v1.GetUserResponse.roles:type_name -> lkactor.v1.GetUserResponse.RolesEntry
+	57,  // 50: lkactor.v1.GetUserResponse.max_ttl:type_name -> google.protobuf.Duration
+	68,  // 51: lkactor.v1.WatchResponse.events:type_name -> lkactor.v1.Event
+	47,  // 52: lkactor.v1.BatchRequest.requests:type_name -> lkactor.v1.Request
+	56,  // 53: lkactor.v1.BatchResponse.items:type_name -> lkactor.v1.BatchResponse.Item
+	1,   // 54: lkactor.v1.Request.open_session:type_name -> lkactor.v1.OpenSessionRequest
+	3,   // 55: lkactor.v1.Request.keep_alive:type_name -> lkactor.v1.KeepAliveRequest
+	5,   // 56: lkactor.v1.Request.close_session:type_name -> lkactor.v1.CloseSessionRequest
+	7,   // 57: lkactor.v1.Request.acquire:type_name -> lkactor.v1.AcquireRequest
+	10,  // 58: lkactor.v1.Request.cancel_acquire:type_name -> lkactor.v1.CancelAcquireRequest
+	12,  // 59: lkactor.v1.Request.renew:type_name -> lkactor.v1.RenewRequest
+	14,  // 60: lkactor.v1.Request.release:type_name -> lkactor.v1.ReleaseRequest
+	18,  // 61: lkactor.v1.Request.write:type_name -> lkactor.v1.WriteRequest
+	20,  // 62: lkactor.v1.Request.delete:type_name -> lkactor.v1.DeleteRequest
+	70,  // 63: lkactor.v1.Request.revoke:type_name -> lkactor.v1.RevokeRequest
+	71,  // 64: lkactor.v1.Request.revoke_session:type_name -> lkactor.v1.RevokeSessionRequest
+	22,  // 65: lkactor.v1.Request.read:type_name -> lkactor.v1.ReadRequest
+	24,  // 66: lkactor.v1.Request.get_lock:type_name -> lkactor.v1.GetLockRequest
+	26,  // 67: lkactor.v1.Request.get_session:type_name -> lkactor.v1.GetSessionRequest
+	28,  // 68: lkactor.v1.Request.list_locks:type_name -> lkactor.v1.ListLocksRequest
+	30,  // 69: lkactor.v1.Request.list_sessions:type_name -> lkactor.v1.ListSessionsRequest
+	32,  // 70: lkactor.v1.Request.get_wait_chain:type_name -> lkactor.v1.GetWaitChainRequest
+	34,  // 71: lkactor.v1.Request.list_events:type_name -> lkactor.v1.ListEventsRequest
+	36,  // 72: lkactor.v1.Request.list_problems:type_name -> lkactor.v1.ListProblemsRequest
+	39,  // 73: lkactor.v1.Request.get_stats:type_name -> lkactor.v1.GetStatsRequest
+	16,  // 74: lkactor.v1.Request.mark_done:type_name -> lkactor.v1.MarkDoneRequest
+	72,  // 75: lkactor.v1.Request.resize:type_name -> lkactor.v1.ResizeRequest
+	73,  // 76: lkactor.v1.Response.error:type_name -> lkactor.v1.Error
+	2,   // 77: lkactor.v1.Response.open_session:type_name -> lkactor.v1.OpenSessionResponse
+	4,   // 78: lkactor.v1.Response.keep_alive:type_name -> lkactor.v1.KeepAliveResponse
+	6,   // 79: lkactor.v1.Response.close_session:type_name -> lkactor.v1.CloseSessionResponse
+	9,   // 80: lkactor.v1.Response.acquire:type_name -> lkactor.v1.AcquireResponse
+	11,  // 81: lkactor.v1.Response.cancel_acquire:type_name -> lkactor.v1.CancelAcquireResponse
+	13,  // 82: lkactor.v1.Response.renew:type_name -> lkactor.v1.RenewResponse
+	15,  // 83: lkactor.v1.Response.release:type_name -> lkactor.v1.ReleaseResponse
+	19,  // 84: lkactor.v1.Response.write:type_name -> lkactor.v1.WriteResponse
+	21,  // 85: lkactor.v1.Response.delete:type_name -> lkactor.v1.DeleteResponse
+	74,  // 86: lkactor.v1.Response.revoke:type_name -> lkactor.v1.RevokeResponse
+	75,  // 87: lkactor.v1.Response.revoke_session:type_name -> lkactor.v1.RevokeSessionResponse
+	23,  // 88: lkactor.v1.Response.read:type_name -> lkactor.v1.ReadResponse
+	25,  // 89: lkactor.v1.Response.get_lock:type_name -> lkactor.v1.GetLockResponse
+	27,  // 90: lkactor.v1.Response.get_session:type_name -> lkactor.v1.GetSessionResponse
+	29,  // 91: lkactor.v1.Response.list_locks:type_name -> lkactor.v1.ListLocksResponse
+	31,  // 92: lkactor.v1.Response.list_sessions:type_name -> lkactor.v1.ListSessionsResponse
+	33,  // 93: lkactor.v1.Response.get_wait_chain:type_name -> lkactor.v1.GetWaitChainResponse
+	35,  // 94: lkactor.v1.Response.list_events:type_name -> lkactor.v1.ListEventsResponse
+	37,  // 95: lkactor.v1.Response.list_problems:type_name -> lkactor.v1.ListProblemsResponse
+	40,  // 96: lkactor.v1.Response.get_stats:type_name -> lkactor.v1.GetStatsResponse
+	17,  // 97: lkactor.v1.Response.mark_done:type_name -> lkactor.v1.MarkDoneResponse
+	76,  // 98: lkactor.v1.Response.resize:type_name -> lkactor.v1.ResizeResponse
+	77,  // 99: lkactor.v1.GetSessionResponse.Blocked.waiter:type_name -> lkactor.v1.Waiter
+	69,  // 100: lkactor.v1.GetSessionResponse.Blocked.holder:type_name -> lkactor.v1.SessionInfo
+	77,  // 101: lkactor.v1.GetWaitChainResponse.Link.waiter:type_name -> lkactor.v1.Waiter
+	65,  // 102: lkactor.v1.GetWaitChainResponse.Link.lock:type_name -> lkactor.v1.Lock
+	57,  // 103: lkactor.v1.GetStatsResponse.Totals.longest_wait:type_name -> google.protobuf.Duration
+	57,  // 104: lkactor.v1.GetStatsResponse.Sample.mean_wait:type_name -> google.protobuf.Duration
+	57,  // 105: lkactor.v1.GetStatsResponse.Sample.max_wait:type_name -> google.protobuf.Duration
+	62,  // 106: lkactor.v1.GetStatsResponse.Blocker.holder:type_name -> lkactor.v1.Holder
+	57,  // 107: lkactor.v1.GetStatsResponse.Blocker.longest_wait:type_name -> google.protobuf.Duration
+	69,  // 108: lkactor.v1.GetStatsResponse.Blocker.chain_start:type_name -> lkactor.v1.SessionInfo
+	63,  // 109: lkactor.v1.GetStatsResponse.Blocker.min_hold:type_name -> lkactor.v1.MinHold
+	57,  // 110: lkactor.v1.GetStatsResponse.Blocker.longest_wait_behind:type_name -> google.protobuf.Duration
+	48,  // 111: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
+	1,   // 112: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
+	3,   // 113: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
+	5,   // 114: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
+	7,   // 115: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
+	10,  // 116: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
+	12,  // 117: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
+	14,  // 118: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
+	16,  // 119: lkactor.v1.LockService.MarkDone:input_type -> lkactor.v1.MarkDoneRequest
+	18,  // 120: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
+	20,  // 121: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
+	22,  // 122: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
+	24,  // 123: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
+	26,  // 124: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
+	28,  // 125: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
+	30,  // 126: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
+	32,  // 127: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
+	34,  // 128: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
+	36,  // 129: lkactor.v1.LockService.ListProblems:input_type -> lkactor.v1.ListProblemsRequest
+	39,  // 130: lkactor.v1.LockService.GetStats:input_type -> lkactor.v1.GetStatsRequest
+	41,  // 131: lkactor.v1.LockService.GetUser:input_type -> lkactor.v1.GetUserRequest
+	43,  // 132: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
+	45,  // 133: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
+	2,   // 134: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
+	4,   // 135: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
+	6,   // 136: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
+	9,   // 137: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
+	11,  // 138: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
+	13,  // 139: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
+	15,  // 140: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
+	17,  // 141: lkactor.v1.LockService.MarkDone:output_type -> lkactor.v1.MarkDoneResponse
+	19,  // 142: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
+	21,  // 143: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
+	23,  // 144: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
+	25,  // 145: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
+	27,  // 146: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
+	29,  // 147: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
+	31,  // 148: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
+	33,  // 149: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
+	35,  // 150: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
+	37,  // 151: lkactor.v1.LockService.ListProblems:output_type -> lkactor.v1.ListProblemsResponse
+	40,  // 152: lkactor.v1.LockService.GetStats:output_type -> lkactor.v1.GetStatsResponse
+	42,  // 153: lkactor.v1.LockService.GetUser:output_type -> lkactor.v1.GetUserResponse
+	44,  // 154: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
+	46,  // 155: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
+	134, // [134:156] is the sub-list for method output_type
+	112, // [112:134] is the sub-list for method input_type
+	112, // [112:112] is the sub-list for extension type_name
+	112, // [112:112] is the sub-list for extension extendee
+	0,   // [0:112] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_lock_proto_init() }

@@ -20,6 +20,11 @@ const (
 	MetadataLogin = "login"
 )
 
+// MetadataParents is the key of the IDs of the sessions whose work waits for this session, as for a
+// nested job. The IDs are separated by spaces, and the innermost comes last. They change no rule,
+// and only let the service explain a wait.
+const MetadataParents = "lkactor.parents"
+
 // SessionsVariable is the environment variable in which "lkactor run" and "lkactor acquire" list
 // their session IDs for child processes, separated by spaces. The Go client reads it once, when it
 // is created.

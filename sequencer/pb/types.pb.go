@@ -155,6 +155,66 @@ func (AcquireStatus) EnumDescriptor() ([]byte, []int) {
 	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{1}
 }
 
+type OutcomeKind int32
+
+const (
+	OutcomeKind_OUTCOME_KIND_UNSPECIFIED OutcomeKind = 0
+	OutcomeKind_OUTCOME_KIND_SUCCEEDED   OutcomeKind = 1
+	// The work failed, or the job gave up waiting for its locks.
+	OutcomeKind_OUTCOME_KIND_FAILED   OutcomeKind = 2
+	OutcomeKind_OUTCOME_KIND_PANICKED OutcomeKind = 3
+	// A cancellation, a time limit, a signal or a revocation stopped the job.
+	OutcomeKind_OUTCOME_KIND_CANCELED   OutcomeKind = 4
+	OutcomeKind_OUTCOME_KIND_LEASE_LOST OutcomeKind = 5
+)
+
+// Enum value maps for OutcomeKind.
+var (
+	OutcomeKind_name = map[int32]string{
+		0: "OUTCOME_KIND_UNSPECIFIED",
+		1: "OUTCOME_KIND_SUCCEEDED",
+		2: "OUTCOME_KIND_FAILED",
+		3: "OUTCOME_KIND_PANICKED",
+		4: "OUTCOME_KIND_CANCELED",
+		5: "OUTCOME_KIND_LEASE_LOST",
+	}
+	OutcomeKind_value = map[string]int32{
+		"OUTCOME_KIND_UNSPECIFIED": 0,
+		"OUTCOME_KIND_SUCCEEDED":   1,
+		"OUTCOME_KIND_FAILED":      2,
+		"OUTCOME_KIND_PANICKED":    3,
+		"OUTCOME_KIND_CANCELED":    4,
+		"OUTCOME_KIND_LEASE_LOST":  5,
+	}
+)
+
+func (x OutcomeKind) Enum() *OutcomeKind {
+	p := new(OutcomeKind)
+	*p = x
+	return p
+}
+
+func (x OutcomeKind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (OutcomeKind) Descriptor() protoreflect.EnumDescriptor {
+	return file_lkactor_v1_types_proto_enumTypes[2].Descriptor()
+}
+
+func (OutcomeKind) Type() protoreflect.EnumType {
+	return &file_lkactor_v1_types_proto_enumTypes[2]
+}
+
+func (x OutcomeKind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use OutcomeKind.Descriptor instead.
+func (OutcomeKind) EnumDescriptor() ([]byte, []int) {
+	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{2}
+}
+
 // EventType identifies a change of state.
 type EventType int32
 
@@ -262,11 +322,11 @@ func (x EventType) String() string {
 }
 
 func (EventType) Descriptor() protoreflect.EnumDescriptor {
-	return file_lkactor_v1_types_proto_enumTypes[2].Descriptor()
+	return file_lkactor_v1_types_proto_enumTypes[3].Descriptor()
 }
 
 func (EventType) Type() protoreflect.EnumType {
-	return &file_lkactor_v1_types_proto_enumTypes[2]
+	return &file_lkactor_v1_types_proto_enumTypes[3]
 }
 
 func (x EventType) Number() protoreflect.EnumNumber {
@@ -275,7 +335,7 @@ func (x EventType) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use EventType.Descriptor instead.
 func (EventType) EnumDescriptor() ([]byte, []int) {
-	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{2}
+	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{3}
 }
 
 // Cause is why a lease, request, minimum hold or session ended, or why a lease was revoked.
@@ -341,11 +401,11 @@ func (x Cause) String() string {
 }
 
 func (Cause) Descriptor() protoreflect.EnumDescriptor {
-	return file_lkactor_v1_types_proto_enumTypes[3].Descriptor()
+	return file_lkactor_v1_types_proto_enumTypes[4].Descriptor()
 }
 
 func (Cause) Type() protoreflect.EnumType {
-	return &file_lkactor_v1_types_proto_enumTypes[3]
+	return &file_lkactor_v1_types_proto_enumTypes[4]
 }
 
 func (x Cause) Number() protoreflect.EnumNumber {
@@ -354,7 +414,7 @@ func (x Cause) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Cause.Descriptor instead.
 func (Cause) EnumDescriptor() ([]byte, []int) {
-	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{3}
+	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{4}
 }
 
 // Reason is the machine-readable cause of an error (A3). Each comment starts with the status code.
@@ -441,11 +501,11 @@ func (x Reason) String() string {
 }
 
 func (Reason) Descriptor() protoreflect.EnumDescriptor {
-	return file_lkactor_v1_types_proto_enumTypes[4].Descriptor()
+	return file_lkactor_v1_types_proto_enumTypes[5].Descriptor()
 }
 
 func (Reason) Type() protoreflect.EnumType {
-	return &file_lkactor_v1_types_proto_enumTypes[4]
+	return &file_lkactor_v1_types_proto_enumTypes[5]
 }
 
 func (x Reason) Number() protoreflect.EnumNumber {
@@ -454,7 +514,7 @@ func (x Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Reason.Descriptor instead.
 func (Reason) EnumDescriptor() ([]byte, []int) {
-	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{4}
+	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{5}
 }
 
 type RequestedLock_State int32
@@ -496,11 +556,11 @@ func (x RequestedLock_State) String() string {
 }
 
 func (RequestedLock_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_lkactor_v1_types_proto_enumTypes[5].Descriptor()
+	return file_lkactor_v1_types_proto_enumTypes[6].Descriptor()
 }
 
 func (RequestedLock_State) Type() protoreflect.EnumType {
-	return &file_lkactor_v1_types_proto_enumTypes[5]
+	return &file_lkactor_v1_types_proto_enumTypes[6]
 }
 
 func (x RequestedLock_State) Number() protoreflect.EnumNumber {
@@ -1294,7 +1354,9 @@ type Interval struct {
 	Latest int64  `protobuf:"varint,7,opt,name=latest,proto3" json:"latest,omitempty"`
 	Once   string `protobuf:"bytes,8,opt,name=once,proto3" json:"once,omitempty"`
 	// For CAUSE_REPLACED.
-	Successor     *Successor `protobuf:"bytes,9,opt,name=successor,proto3" json:"successor,omitempty"`
+	Successor *Successor `protobuf:"bytes,9,opt,name=successor,proto3" json:"successor,omitempty"`
+	// How the job ended, if it has said so. Only its last interval on the lock has this.
+	Outcome       *Outcome `protobuf:"bytes,10,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1392,6 +1454,76 @@ func (x *Interval) GetSuccessor() *Successor {
 	return nil
 }
 
+func (x *Interval) GetOutcome() *Outcome {
+	if x != nil {
+		return x.Outcome
+	}
+	return nil
+}
+
+// Outcome is how a job has ended, as its client reports it. It has no text, which could contain
+// secrets.
+type Outcome struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kind  OutcomeKind            `protobuf:"varint,1,opt,name=kind,proto3,enum=lkactor.v1.OutcomeKind" json:"kind,omitempty"`
+	// For a job that is a program: its exit code, or the number of the signal that ended it.
+	ExitCode      uint32 `protobuf:"varint,2,opt,name=exit_code,json=exitCode,proto3" json:"exit_code,omitempty"`
+	Signal        uint32 `protobuf:"varint,3,opt,name=signal,proto3" json:"signal,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Outcome) Reset() {
+	*x = Outcome{}
+	mi := &file_lkactor_v1_types_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Outcome) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Outcome) ProtoMessage() {}
+
+func (x *Outcome) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_types_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
+func (*Outcome) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *Outcome) GetKind() OutcomeKind {
+	if x != nil {
+		return x.Kind
+	}
+	return OutcomeKind_OUTCOME_KIND_UNSPECIFIED
+}
+
+func (x *Outcome) GetExitCode() uint32 {
+	if x != nil {
+		return x.ExitCode
+	}
+	return 0
+}
+
+func (x *Outcome) GetSignal() uint32 {
+	if x != nil {
+		return x.Signal
+	}
+	return 0
+}
+
 // Successor is the higher version that has replaced a request (N13).
 type Successor struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -1405,7 +1537,7 @@ type Successor struct {
 
 func (x *Successor) Reset() {
 	*x = Successor{}
-	mi := &file_lkactor_v1_types_proto_msgTypes[9]
+	mi := &file_lkactor_v1_types_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1417,7 +1549,7 @@ func (x *Successor) String() string {
 func (*Successor) ProtoMessage() {}
 
 func (x *Successor) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_types_proto_msgTypes[9]
+	mi := &file_lkactor_v1_types_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1430,7 +1562,7 @@ func (x *Successor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Successor.ProtoReflect.Descriptor instead.
 func (*Successor) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{9}
+	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Successor) GetLatest() int64 {
@@ -1465,7 +1597,7 @@ type WaitEdge struct {
 
 func (x *WaitEdge) Reset() {
 	*x = WaitEdge{}
-	mi := &file_lkactor_v1_types_proto_msgTypes[10]
+	mi := &file_lkactor_v1_types_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1477,7 +1609,7 @@ func (x *WaitEdge) String() string {
 func (*WaitEdge) ProtoMessage() {}
 
 func (x *WaitEdge) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_types_proto_msgTypes[10]
+	mi := &file_lkactor_v1_types_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1490,7 +1622,7 @@ func (x *WaitEdge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitEdge.ProtoReflect.Descriptor instead.
 func (*WaitEdge) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{10}
+	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *WaitEdge) GetWaiter() *SessionInfo {
@@ -1570,6 +1702,12 @@ type Event struct {
 	// For a deadlock that a resize caused: that SIZE_SET or SIZE_REMOVED event, without its revision
 	// and time. For other deadlocks, only in the history: the session and lock of the acquire.
 	ClosedBy *Event `protobuf:"bytes,26,opt,name=closed_by,json=closedBy,proto3" json:"closed_by,omitempty"`
+	// For SESSION_ENDED: how the session's job ended, if its client has said so.
+	Outcome *Outcome `protobuf:"bytes,38,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	// The further locks that the event concerns, as far as the user may see them. With an outcome:
+	// those that the job held at its end or had last asked for. For a deadlock: those that the victim
+	// loses.
+	Locks []string `protobuf:"bytes,39,rep,name=locks,proto3" json:"locks,omitempty"`
 	// The number of the command that caused the event. Commands count from 1, alike on all members.
 	// For a gap, it is the last command before it.
 	Command uint64 `protobuf:"varint,15,opt,name=command,proto3" json:"command,omitempty"`
@@ -1602,13 +1740,16 @@ type Event struct {
 	Limit uint32 `protobuf:"varint,29,opt,name=limit,proto3" json:"limit,omitempty"`
 	// For a gap: the number of commands in it, if that is known.
 	MissingCommands uint64 `protobuf:"varint,30,opt,name=missing_commands,json=missingCommands,proto3" json:"missing_commands,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Only from ReadHistory, for an accepted write: among the events that the search has read, no
+	// lease with its token is still held or has been released. The lease may have been lost.
+	WithoutLease  bool `protobuf:"varint,40,opt,name=without_lease,json=withoutLease,proto3" json:"without_lease,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_lkactor_v1_types_proto_msgTypes[11]
+	mi := &file_lkactor_v1_types_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1620,7 +1761,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_types_proto_msgTypes[11]
+	mi := &file_lkactor_v1_types_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1633,7 +1774,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{11}
+	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Event) GetRevision() uint64 {
@@ -1790,6 +1931,20 @@ func (x *Event) GetClosedBy() *Event {
 	return nil
 }
 
+func (x *Event) GetOutcome() *Outcome {
+	if x != nil {
+		return x.Outcome
+	}
+	return nil
+}
+
+func (x *Event) GetLocks() []string {
+	if x != nil {
+		return x.Locks
+	}
+	return nil
+}
+
 func (x *Event) GetCommand() uint64 {
 	if x != nil {
 		return x.Command
@@ -1895,6 +2050,13 @@ func (x *Event) GetMissingCommands() uint64 {
 	return 0
 }
 
+func (x *Event) GetWithoutLease() bool {
+	if x != nil {
+		return x.WithoutLease
+	}
+	return false
+}
+
 // Silence is the gap in a session's keepalives that preceded the expiry of one of its leases.
 type Silence struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1913,7 +2075,7 @@ type Silence struct {
 
 func (x *Silence) Reset() {
 	*x = Silence{}
-	mi := &file_lkactor_v1_types_proto_msgTypes[12]
+	mi := &file_lkactor_v1_types_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1925,7 +2087,7 @@ func (x *Silence) String() string {
 func (*Silence) ProtoMessage() {}
 
 func (x *Silence) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_types_proto_msgTypes[12]
+	mi := &file_lkactor_v1_types_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1938,7 +2100,7 @@ func (x *Silence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Silence.ProtoReflect.Descriptor instead.
 func (*Silence) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{12}
+	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Silence) GetSessionTtl() *durationpb.Duration {
@@ -2008,7 +2170,7 @@ type Error struct {
 
 func (x *Error) Reset() {
 	*x = Error{}
-	mi := &file_lkactor_v1_types_proto_msgTypes[13]
+	mi := &file_lkactor_v1_types_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2020,7 +2182,7 @@ func (x *Error) String() string {
 func (*Error) ProtoMessage() {}
 
 func (x *Error) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_types_proto_msgTypes[13]
+	mi := &file_lkactor_v1_types_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2033,7 +2195,7 @@ func (x *Error) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Error.ProtoReflect.Descriptor instead.
 func (*Error) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{13}
+	return file_lkactor_v1_types_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Error) GetReason() Reason {
@@ -2173,7 +2335,7 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"resizedAgo\x12!\n" +
 	"\fstored_bytes\x18\f \x01(\rR\vstoredBytes\x12\x1b\n" +
 	"\tstored_by\x18\r \x01(\tR\bstoredByB\a\n" +
-	"\x05_size\"\xe6\x02\n" +
+	"\x05_size\"\x95\x03\n" +
 	"\bInterval\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x03R\x05token\x125\n" +
@@ -2183,7 +2345,13 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\arevoked\x18\x06 \x01(\bR\arevoked\x12\x16\n" +
 	"\x06latest\x18\a \x01(\x03R\x06latest\x12\x12\n" +
 	"\x04once\x18\b \x01(\tR\x04once\x123\n" +
-	"\tsuccessor\x18\t \x01(\v2\x15.lkactor.v1.SuccessorR\tsuccessor\"V\n" +
+	"\tsuccessor\x18\t \x01(\v2\x15.lkactor.v1.SuccessorR\tsuccessor\x12-\n" +
+	"\aoutcome\x18\n" +
+	" \x01(\v2\x13.lkactor.v1.OutcomeR\aoutcome\"k\n" +
+	"\aOutcome\x12+\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x17.lkactor.v1.OutcomeKindR\x04kind\x12\x1b\n" +
+	"\texit_code\x18\x02 \x01(\rR\bexitCode\x12\x16\n" +
+	"\x06signal\x18\x03 \x01(\rR\x06signal\"V\n" +
 	"\tSuccessor\x12\x16\n" +
 	"\x06latest\x18\x01 \x01(\x03R\x06latest\x121\n" +
 	"\asession\x18\x02 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\"\xbd\x01\n" +
@@ -2192,8 +2360,7 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\x04lock\x18\x02 \x01(\tR\x04lock\x121\n" +
 	"\ablocker\x18\x03 \x01(\v2\x17.lkactor.v1.SessionInfoR\ablocker\x12\x14\n" +
 	"\x05token\x18\x04 \x01(\x03R\x05token\x12#\n" +
-	"\rstuck_holders\x18\x05 \x01(\rR\fstuckHolders\"\xae\n" +
-	"\n" +
+	"\rstuck_holders\x18\x05 \x01(\rR\fstuckHolders\"\x98\v\n" +
 	"\x05Event\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12)\n" +
 	"\x04type\x18\x02 \x01(\x0e2\x15.lkactor.v1.EventTypeR\x04type\x12.\n" +
@@ -2217,7 +2384,9 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\bset_size\x18# \x01(\rR\asetSize\x12\x18\n" +
 	"\apartial\x18$ \x01(\bR\apartial\x12\x17\n" +
 	"\x04size\x18% \x01(\rH\x01R\x04size\x88\x01\x01\x12.\n" +
-	"\tclosed_by\x18\x1a \x01(\v2\x11.lkactor.v1.EventR\bclosedBy\x12\x18\n" +
+	"\tclosed_by\x18\x1a \x01(\v2\x11.lkactor.v1.EventR\bclosedBy\x12-\n" +
+	"\aoutcome\x18& \x01(\v2\x13.lkactor.v1.OutcomeR\aoutcome\x12\x14\n" +
+	"\x05locks\x18' \x03(\tR\x05locks\x12\x18\n" +
 	"\acommand\x18\x0f \x01(\x04R\acommand\x12\x1a\n" +
 	"\brepeated\x18\x10 \x01(\bR\brepeated\x120\n" +
 	"\x05since\x18\x11 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
@@ -2235,7 +2404,8 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"deadlocked\x18\x1c \x03(\v2\x17.lkactor.v1.SessionInfoR\n" +
 	"deadlocked\x12\x14\n" +
 	"\x05limit\x18\x1d \x01(\rR\x05limit\x12)\n" +
-	"\x10missing_commands\x18\x1e \x01(\x04R\x0fmissingCommandsB\a\n" +
+	"\x10missing_commands\x18\x1e \x01(\x04R\x0fmissingCommands\x12#\n" +
+	"\rwithout_lease\x18( \x01(\bR\fwithoutLeaseB\a\n" +
 	"\x05_slotB\a\n" +
 	"\x05_size\"\xb9\x02\n" +
 	"\aSilence\x12:\n" +
@@ -2270,7 +2440,14 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\x17ACQUIRE_STATUS_CANCELED\x10\x06\x12\x18\n" +
 	"\x14ACQUIRE_STATUS_ENDED\x10\a\x12\x1b\n" +
 	"\x17ACQUIRE_STATUS_REPLACED\x10\b\x12\x17\n" +
-	"\x13ACQUIRE_STATUS_DONE\x10\t*\xdb\x04\n" +
+	"\x13ACQUIRE_STATUS_DONE\x10\t*\xb3\x01\n" +
+	"\vOutcomeKind\x12\x1c\n" +
+	"\x18OUTCOME_KIND_UNSPECIFIED\x10\x00\x12\x1a\n" +
+	"\x16OUTCOME_KIND_SUCCEEDED\x10\x01\x12\x17\n" +
+	"\x13OUTCOME_KIND_FAILED\x10\x02\x12\x19\n" +
+	"\x15OUTCOME_KIND_PANICKED\x10\x03\x12\x19\n" +
+	"\x15OUTCOME_KIND_CANCELED\x10\x04\x12\x1b\n" +
+	"\x17OUTCOME_KIND_LEASE_LOST\x10\x05*\xdb\x04\n" +
 	"\tEventType\x12\x1a\n" +
 	"\x16EVENT_TYPE_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11EVENT_TYPE_QUEUED\x10\x01\x12\x16\n" +
@@ -2339,91 +2516,96 @@ func file_lkactor_v1_types_proto_rawDescGZIP() []byte {
 	return file_lkactor_v1_types_proto_rawDescData
 }
 
-var file_lkactor_v1_types_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_lkactor_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_lkactor_v1_types_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
+var file_lkactor_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_lkactor_v1_types_proto_goTypes = []any{
 	(Mode)(0),                     // 0: lkactor.v1.Mode
 	(AcquireStatus)(0),            // 1: lkactor.v1.AcquireStatus
-	(EventType)(0),                // 2: lkactor.v1.EventType
-	(Cause)(0),                    // 3: lkactor.v1.Cause
-	(Reason)(0),                   // 4: lkactor.v1.Reason
-	(RequestedLock_State)(0),      // 5: lkactor.v1.RequestedLock.State
-	(*Lease)(nil),                 // 6: lkactor.v1.Lease
-	(*SessionInfo)(nil),           // 7: lkactor.v1.SessionInfo
-	(*Session)(nil),               // 8: lkactor.v1.Session
-	(*RequestedLock)(nil),         // 9: lkactor.v1.RequestedLock
-	(*Holder)(nil),                // 10: lkactor.v1.Holder
-	(*Waiter)(nil),                // 11: lkactor.v1.Waiter
-	(*MinHold)(nil),               // 12: lkactor.v1.MinHold
-	(*Lock)(nil),                  // 13: lkactor.v1.Lock
-	(*Interval)(nil),              // 14: lkactor.v1.Interval
-	(*Successor)(nil),             // 15: lkactor.v1.Successor
-	(*WaitEdge)(nil),              // 16: lkactor.v1.WaitEdge
-	(*Event)(nil),                 // 17: lkactor.v1.Event
-	(*Silence)(nil),               // 18: lkactor.v1.Silence
-	(*Error)(nil),                 // 19: lkactor.v1.Error
-	nil,                           // 20: lkactor.v1.SessionInfo.MetadataEntry
-	(*durationpb.Duration)(nil),   // 21: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 22: google.protobuf.Timestamp
+	(OutcomeKind)(0),              // 2: lkactor.v1.OutcomeKind
+	(EventType)(0),                // 3: lkactor.v1.EventType
+	(Cause)(0),                    // 4: lkactor.v1.Cause
+	(Reason)(0),                   // 5: lkactor.v1.Reason
+	(RequestedLock_State)(0),      // 6: lkactor.v1.RequestedLock.State
+	(*Lease)(nil),                 // 7: lkactor.v1.Lease
+	(*SessionInfo)(nil),           // 8: lkactor.v1.SessionInfo
+	(*Session)(nil),               // 9: lkactor.v1.Session
+	(*RequestedLock)(nil),         // 10: lkactor.v1.RequestedLock
+	(*Holder)(nil),                // 11: lkactor.v1.Holder
+	(*Waiter)(nil),                // 12: lkactor.v1.Waiter
+	(*MinHold)(nil),               // 13: lkactor.v1.MinHold
+	(*Lock)(nil),                  // 14: lkactor.v1.Lock
+	(*Interval)(nil),              // 15: lkactor.v1.Interval
+	(*Outcome)(nil),               // 16: lkactor.v1.Outcome
+	(*Successor)(nil),             // 17: lkactor.v1.Successor
+	(*WaitEdge)(nil),              // 18: lkactor.v1.WaitEdge
+	(*Event)(nil),                 // 19: lkactor.v1.Event
+	(*Silence)(nil),               // 20: lkactor.v1.Silence
+	(*Error)(nil),                 // 21: lkactor.v1.Error
+	nil,                           // 22: lkactor.v1.SessionInfo.MetadataEntry
+	(*durationpb.Duration)(nil),   // 23: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 24: google.protobuf.Timestamp
 }
 var file_lkactor_v1_types_proto_depIdxs = []int32{
-	21, // 0: lkactor.v1.Lease.remaining:type_name -> google.protobuf.Duration
+	23, // 0: lkactor.v1.Lease.remaining:type_name -> google.protobuf.Duration
 	0,  // 1: lkactor.v1.Lease.mode:type_name -> lkactor.v1.Mode
-	20, // 2: lkactor.v1.SessionInfo.metadata:type_name -> lkactor.v1.SessionInfo.MetadataEntry
-	7,  // 3: lkactor.v1.Session.info:type_name -> lkactor.v1.SessionInfo
-	21, // 4: lkactor.v1.Session.ttl:type_name -> google.protobuf.Duration
-	21, // 5: lkactor.v1.Session.remaining:type_name -> google.protobuf.Duration
-	6,  // 6: lkactor.v1.Session.leases:type_name -> lkactor.v1.Lease
-	9,  // 7: lkactor.v1.Session.requested:type_name -> lkactor.v1.RequestedLock
+	22, // 2: lkactor.v1.SessionInfo.metadata:type_name -> lkactor.v1.SessionInfo.MetadataEntry
+	8,  // 3: lkactor.v1.Session.info:type_name -> lkactor.v1.SessionInfo
+	23, // 4: lkactor.v1.Session.ttl:type_name -> google.protobuf.Duration
+	23, // 5: lkactor.v1.Session.remaining:type_name -> google.protobuf.Duration
+	7,  // 6: lkactor.v1.Session.leases:type_name -> lkactor.v1.Lease
+	10, // 7: lkactor.v1.Session.requested:type_name -> lkactor.v1.RequestedLock
 	0,  // 8: lkactor.v1.RequestedLock.mode:type_name -> lkactor.v1.Mode
-	5,  // 9: lkactor.v1.RequestedLock.state:type_name -> lkactor.v1.RequestedLock.State
-	7,  // 10: lkactor.v1.Holder.session:type_name -> lkactor.v1.SessionInfo
-	6,  // 11: lkactor.v1.Holder.lease:type_name -> lkactor.v1.Lease
-	21, // 12: lkactor.v1.Holder.held_for:type_name -> google.protobuf.Duration
-	7,  // 13: lkactor.v1.Waiter.session:type_name -> lkactor.v1.SessionInfo
+	6,  // 9: lkactor.v1.RequestedLock.state:type_name -> lkactor.v1.RequestedLock.State
+	8,  // 10: lkactor.v1.Holder.session:type_name -> lkactor.v1.SessionInfo
+	7,  // 11: lkactor.v1.Holder.lease:type_name -> lkactor.v1.Lease
+	23, // 12: lkactor.v1.Holder.held_for:type_name -> google.protobuf.Duration
+	8,  // 13: lkactor.v1.Waiter.session:type_name -> lkactor.v1.SessionInfo
 	0,  // 14: lkactor.v1.Waiter.mode:type_name -> lkactor.v1.Mode
-	21, // 15: lkactor.v1.Waiter.waited_for:type_name -> google.protobuf.Duration
-	21, // 16: lkactor.v1.MinHold.remaining:type_name -> google.protobuf.Duration
-	7,  // 17: lkactor.v1.MinHold.session:type_name -> lkactor.v1.SessionInfo
-	10, // 18: lkactor.v1.Lock.holders:type_name -> lkactor.v1.Holder
-	11, // 19: lkactor.v1.Lock.waiters:type_name -> lkactor.v1.Waiter
-	12, // 20: lkactor.v1.Lock.min_hold:type_name -> lkactor.v1.MinHold
-	21, // 21: lkactor.v1.Lock.resized_ago:type_name -> google.protobuf.Duration
-	7,  // 22: lkactor.v1.Interval.session:type_name -> lkactor.v1.SessionInfo
-	21, // 23: lkactor.v1.Interval.duration:type_name -> google.protobuf.Duration
-	21, // 24: lkactor.v1.Interval.ended_ago:type_name -> google.protobuf.Duration
-	3,  // 25: lkactor.v1.Interval.cause:type_name -> lkactor.v1.Cause
-	15, // 26: lkactor.v1.Interval.successor:type_name -> lkactor.v1.Successor
-	7,  // 27: lkactor.v1.Successor.session:type_name -> lkactor.v1.SessionInfo
-	7,  // 28: lkactor.v1.WaitEdge.waiter:type_name -> lkactor.v1.SessionInfo
-	7,  // 29: lkactor.v1.WaitEdge.blocker:type_name -> lkactor.v1.SessionInfo
-	2,  // 30: lkactor.v1.Event.type:type_name -> lkactor.v1.EventType
-	22, // 31: lkactor.v1.Event.time:type_name -> google.protobuf.Timestamp
-	7,  // 32: lkactor.v1.Event.session:type_name -> lkactor.v1.SessionInfo
-	0,  // 33: lkactor.v1.Event.mode:type_name -> lkactor.v1.Mode
-	3,  // 34: lkactor.v1.Event.cause:type_name -> lkactor.v1.Cause
-	16, // 35: lkactor.v1.Event.cycle:type_name -> lkactor.v1.WaitEdge
-	21, // 36: lkactor.v1.Event.outage:type_name -> google.protobuf.Duration
-	15, // 37: lkactor.v1.Event.successor:type_name -> lkactor.v1.Successor
-	17, // 38: lkactor.v1.Event.closed_by:type_name -> lkactor.v1.Event
-	22, // 39: lkactor.v1.Event.since:type_name -> google.protobuf.Timestamp
-	22, // 40: lkactor.v1.Event.until:type_name -> google.protobuf.Timestamp
-	18, // 41: lkactor.v1.Event.silence:type_name -> lkactor.v1.Silence
-	19, // 42: lkactor.v1.Event.error:type_name -> lkactor.v1.Error
-	17, // 43: lkactor.v1.Event.blocker:type_name -> lkactor.v1.Event
-	7,  // 44: lkactor.v1.Event.deadlocked:type_name -> lkactor.v1.SessionInfo
-	21, // 45: lkactor.v1.Silence.session_ttl:type_name -> google.protobuf.Duration
-	22, // 46: lkactor.v1.Silence.last_keepalive:type_name -> google.protobuf.Timestamp
-	21, // 47: lkactor.v1.Silence.length:type_name -> google.protobuf.Duration
-	17, // 48: lkactor.v1.Silence.outages:type_name -> lkactor.v1.Event
-	21, // 49: lkactor.v1.Silence.lease_ttl:type_name -> google.protobuf.Duration
-	4,  // 50: lkactor.v1.Error.reason:type_name -> lkactor.v1.Reason
-	21, // 51: lkactor.v1.Error.retry_after:type_name -> google.protobuf.Duration
-	52, // [52:52] is the sub-list for method output_type
-	52, // [52:52] is the sub-list for method input_type
-	52, // [52:52] is the sub-list for extension type_name
-	52, // [52:52] is the sub-list for extension extendee
-	0,  // [0:52] is the sub-list for field type_name
+	23, // 15: lkactor.v1.Waiter.waited_for:type_name -> google.protobuf.Duration
+	23, // 16: lkactor.v1.MinHold.remaining:type_name -> google.protobuf.Duration
+	8,  // 17: lkactor.v1.MinHold.session:type_name -> lkactor.v1.SessionInfo
+	11, // 18: lkactor.v1.Lock.holders:type_name -> lkactor.v1.Holder
+	12, // 19: lkactor.v1.Lock.waiters:type_name -> lkactor.v1.Waiter
+	13, // 20: lkactor.v1.Lock.min_hold:type_name -> lkactor.v1.MinHold
+	23, // 21: lkactor.v1.Lock.resized_ago:type_name -> google.protobuf.Duration
+	8,  // 22: lkactor.v1.Interval.session:type_name -> lkactor.v1.SessionInfo
+	23, // 23: lkactor.v1.Interval.duration:type_name -> google.protobuf.Duration
+	23, // 24: lkactor.v1.Interval.ended_ago:type_name -> google.protobuf.Duration
+	4,  // 25: lkactor.v1.Interval.cause:type_name -> lkactor.v1.Cause
+	17, // 26: lkactor.v1.Interval.successor:type_name -> lkactor.v1.Successor
+	16, // 27: lkactor.v1.Interval.outcome:type_name -> lkactor.v1.Outcome
+	2,  // 28: lkactor.v1.Outcome.kind:type_name -> lkactor.v1.OutcomeKind
+	8,  // 29: lkactor.v1.Successor.session:type_name -> lkactor.v1.SessionInfo
+	8,  // 30: lkactor.v1.WaitEdge.waiter:type_name -> lkactor.v1.SessionInfo
+	8,  // 31: lkactor.v1.WaitEdge.blocker:type_name -> lkactor.v1.SessionInfo
+	3,  // 32: lkactor.v1.Event.type:type_name -> lkactor.v1.EventType
+	24, // 33: lkactor.v1.Event.time:type_name -> google.protobuf.Timestamp
+	8,  // 34: lkactor.v1.Event.session:type_name -> lkactor.v1.SessionInfo
+	0,  // 35: lkactor.v1.Event.mode:type_name -> lkactor.v1.Mode
+	4,  // 36: lkactor.v1.Event.cause:type_name -> lkactor.v1.Cause
+	18, // 37: lkactor.v1.Event.cycle:type_name -> lkactor.v1.WaitEdge
+	23, // 38: lkactor.v1.Event.outage:type_name -> google.protobuf.Duration
+	17, // 39: lkactor.v1.Event.successor:type_name -> lkactor.v1.Successor
+	19, // 40: lkactor.v1.Event.closed_by:type_name -> lkactor.v1.Event
+	16, // 41: lkactor.v1.Event.outcome:type_name -> lkactor.v1.Outcome
+	24, // 42: lkactor.v1.Event.since:type_name -> google.protobuf.Timestamp
+	24, // 43: lkactor.v1.Event.until:type_name -> google.protobuf.Timestamp
+	20, // 44: lkactor.v1.Event.silence:type_name -> lkactor.v1.Silence
+	21, // 45: lkactor.v1.Event.error:type_name -> lkactor.v1.Error
+	19, // 46: lkactor.v1.Event.blocker:type_name -> lkactor.v1.Event
+	8,  // 47: lkactor.v1.Event.deadlocked:type_name -> lkactor.v1.SessionInfo
+	23, // 48: lkactor.v1.Silence.session_ttl:type_name -> google.protobuf.Duration
+	24, // 49: lkactor.v1.Silence.last_keepalive:type_name -> google.protobuf.Timestamp
+	23, // 50: lkactor.v1.Silence.length:type_name -> google.protobuf.Duration
+	19, // 51: lkactor.v1.Silence.outages:type_name -> lkactor.v1.Event
+	23, // 52: lkactor.v1.Silence.lease_ttl:type_name -> google.protobuf.Duration
+	5,  // 53: lkactor.v1.Error.reason:type_name -> lkactor.v1.Reason
+	23, // 54: lkactor.v1.Error.retry_after:type_name -> google.protobuf.Duration
+	55, // [55:55] is the sub-list for method output_type
+	55, // [55:55] is the sub-list for method input_type
+	55, // [55:55] is the sub-list for extension type_name
+	55, // [55:55] is the sub-list for extension extendee
+	0,  // [0:55] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_types_proto_init() }
@@ -2434,14 +2616,14 @@ func file_lkactor_v1_types_proto_init() {
 	file_lkactor_v1_types_proto_msgTypes[0].OneofWrappers = []any{}
 	file_lkactor_v1_types_proto_msgTypes[3].OneofWrappers = []any{}
 	file_lkactor_v1_types_proto_msgTypes[7].OneofWrappers = []any{}
-	file_lkactor_v1_types_proto_msgTypes[11].OneofWrappers = []any{}
+	file_lkactor_v1_types_proto_msgTypes[12].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lkactor_v1_types_proto_rawDesc), len(file_lkactor_v1_types_proto_rawDesc)),
-			NumEnums:      6,
-			NumMessages:   15,
+			NumEnums:      7,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

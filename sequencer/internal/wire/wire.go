@@ -4,6 +4,7 @@ package wire
 
 import (
 	"maps"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -97,11 +98,16 @@ func Cycle(cycle []lease.Wait) []*pb.WaitEdge {
 	return out
 }
 
-// RedactDeadlock hides the parts of a deadlock's event that concern locks that the user may not
-// see. It leaves other events as they are.
-func RedactDeadlock(e *pb.Event, user *access.User) {
+// Redact hides the parts of an event that concern locks that the user may not see. Only deadlocks
+// and the outcomes of jobs have such parts.
+func Redact(e *pb.Event, user *access.User) {
+	isHidden := func(lock string) bool { return !user.Has(access.RoleViewer, lock) }
+	e.Locks = slices.DeleteFunc(e.Locks, isHidden)
+	if e.Type == pb.EventType_EVENT_TYPE_DEADLOCK && isHidden(e.Lock) {
+		e.Lock = access.Redacted
+	}
 	RedactCycle(e.Cycle, user)
-	if e.ClosedBy == nil || user.Has(access.RoleViewer, e.ClosedBy.Lock) {
+	if e.ClosedBy == nil || !isHidden(e.ClosedBy.Lock) {
 		return
 	}
 	hidden := &pb.Event{Type: e.ClosedBy.Type, Lock: access.Redacted}
@@ -153,6 +159,8 @@ func Event(e *lease.Event, revision uint64, epoch *time.Time) *pb.Event {
 		out.AcceptedToken = int64(d.Accepted)
 		out.Successor = Successor(d.Successor)
 		out.Size = Size(d.Size)
+		out.Outcome = Outcome(d.Outcome)
+		out.Locks = slices.Clone(d.Locks)
 		if d.Deadlock != nil {
 			out.Cycle = Cycle(d.Deadlock.Through)
 			if d.Deadlock.Resize != nil {
@@ -161,6 +169,14 @@ func Event(e *lease.Event, revision uint64, epoch *time.Time) *pb.Event {
 		}
 	}
 	return out
+}
+
+// Outcome converts an outcome. It returns nil for the zero value.
+func Outcome(o lease.Outcome) *pb.Outcome {
+	if o.Kind == 0 {
+		return nil
+	}
+	return &pb.Outcome{Kind: pb.OutcomeKind(o.Kind), ExitCode: o.ExitCode, Signal: o.Signal}
 }
 
 // NotOwner returns the error for a request about another user's session.
