@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -19,13 +18,11 @@ import (
 // sizes of pools are passed regardless of --lock and --session, because they affect jobs that they
 // do not name.
 func (f *explainFlags) writeTimeline(cmd *cobra.Command, log *trace.Log, w io.Writer) error {
-	chart := timeline.Chart{Title: cmp.Or(f.title, filepath.Base(log.Name)), Moves: f.moves}
+	chart := timeline.Chart{Title: cmp.Or(f.title, filepath.Base(log.Name)), Moves: f.moves, Lock: f.lock}
 	write := chart.WriteHTML
 	if f.format == "svg" {
 		write = chart.WriteSVG
 	}
-	// The times in the events' texts must match the chart's axis, which is in UTC.
-	log.Zone = time.UTC
 	err := f.each(cmd, log, func(e *trace.Event) error {
 		if !isAfter(e.At, f.to) {
 			chart.TrackSizes(e)

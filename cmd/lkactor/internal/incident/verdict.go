@@ -75,8 +75,8 @@ type examination struct {
 	moves    int // the hidden moves
 	problems int
 
-	gaps, outages, unknownWriters tally
-	sessionLocks                  map[string]bool // the locks that --session has used so far
+	gaps, outages, unknownWriters, unknownLeases tally
+	sessionLocks                                 map[string]bool // the locks that --session has used so far
 }
 
 // A tally counts the limits of one kind, and describes the first.
@@ -120,6 +120,10 @@ func (x *examination) add(e *trace.Event) {
 		x.unknownWriters.add("the job that used token %d of %s at %s is unknown, because its grant is not among "+
 			"the last %d that were read", e.Token, escape.Terminal(e.Lock), e.At, trace.MaxOwners)
 	}
+	if involved && f.problems && e.MayBeLate() {
+		x.unknownLeases.add("token %d of %s wrote at %s without a lease, and may have lost that long before; "+
+			"pass --lock and an earlier --from to see how it ended", e.Token, escape.Terminal(e.Lock), e.At)
+	}
 	switch {
 	case e.Kind == trace.Gap:
 		x.gaps.add("from %s, %s", e.At, e.Text)
@@ -141,7 +145,7 @@ func (x *examination) verdict(hasState bool) verdict {
 	f := x.flags
 	v := verdict{byRole: f.remote && f.lock == "", limits: slices.Clone(x.log.Warnings)}
 	v.from, v.to = f.covered(x.log)
-	for _, t := range []tally{x.gaps, x.outages, x.unknownWriters} {
+	for _, t := range []tally{x.gaps, x.outages, x.unknownWriters, x.unknownLeases} {
 		if t.count > 0 {
 			v.limits = append(v.limits, t.String())
 		}

@@ -14,6 +14,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
@@ -35,10 +36,13 @@ type Chart struct {
 	// Note, if not empty, qualifies the events in the line below the title.
 	Note  string
 	Moves bool // whether to mark where a set moves to another queue
+	// Lock, if not empty, is the lock for which the events have been selected.
+	Lock string
 
 	summary trace.Summary
 	lanes   map[string]*lane
 	open    map[holder]*bar
+	ended   map[holder]*bar   // the latest visible bar of each client, until its outcome
 	colors  map[string]int    // by client
 	sizes   map[string][]*bar // by lock, oldest first
 	outages []*trace.Event
@@ -82,7 +86,11 @@ type marker struct {
 	Problem bool       `json:"problem,omitzero"`
 	Text    string     `json:"text"`
 	Cycle   []string   `json:"cycle,omitzero"`
-	Row     int        `json:"row"` // the row of its bar, or the first row below the bars
+	// Names has the locks and clients by which the page's filter finds a problem. AnyName is set if
+	// the problem may concern others too.
+	Names   []string `json:"names,omitzero"`
+	AnyName bool     `json:"anyName,omitzero"`
+	Row     int      `json:"row"` // the row of its bar, or the first row below the bars
 
 	bar *bar
 }
@@ -94,10 +102,12 @@ type symbol struct {
 	Path   string     `json:"path"` // SVG path data, about ten pixels wide and centered on the origin
 }
 
-// These kinds have their own symbols, although package trace reports them as Granted and Released.
+// These kinds have their own symbols, although package trace reports them as other kinds.
 const (
 	sharedLease      trace.Kind = "shared"
 	forcedRevocation trace.Kind = "forced"
+	lostInDeadlock   trace.Kind = "victim"
+	failedJob        trace.Kind = "failed_job"
 )
 
 // storedSize is the kind of the bar between two resizes.
@@ -116,6 +126,8 @@ var symbols = []symbol{
 	{trace.Skipped, "skipped", "M-4-4L2 0L-4 4ZM4-4V4"},
 	{trace.Revoked, "revoked", "M0-4L4 0L0 4L-4 0Z"},
 	{forcedRevocation, "revoked by force", "M0-5L5 0L0 5L-5 0Z"},
+	{lostInDeadlock, "lost in a deadlock", "M-8-4.5H0V4.5Z"},
+	{failedJob, "job failed", "M0-6L6 5H-6Z"},
 	{trace.MinHoldStarted, "minimum hold", "M-2-4V4M2-4V4"},
 	{storedSize, "stored size or pause", "M-8-5H8V5H-8Z"},
 	{trace.SizeSet, "size set", "M-4-2H4M-4 2H4"},
@@ -149,16 +161,20 @@ func (c *Chart) Add(e *trace.Event, visible bool) error {
 	if e.IsOutage() && visible {
 		c.outages = append(c.outages, e)
 	}
-	_, drawn := symbolFor(e.Kind)
+	_, drawn := symbolFor(markerKind(e))
 	// A history file begins by repeating the pool sizes that are in force, as operation 0. Such a
 	// size may be months old, and would stretch the time range that far.
 	isOldSize := e.Kind == trace.SizeSet && e.Operation == 0
-	if !drawn || isOldSize || e.Lock == "" || !e.At.Valid {
+	if e.Outcome != nil && visible {
+		c.addOutcome(e)
+	}
+	if !drawn || isOldSize || e.Lock == "" && !e.IsProblem() || !e.At.Valid {
 		return nil
 	}
 	if c.lanes == nil {
 		c.lanes = make(map[string]*lane)
 		c.open = make(map[holder]*bar)
+		c.ended = make(map[holder]*bar)
 		c.colors = make(map[string]int)
 	}
 
@@ -172,26 +188,62 @@ func (c *Chart) Add(e *trace.Event, visible bool) error {
 		return fmt.Errorf("%w: the limit is %d", ErrTooLarge, maxEvents)
 	}
 	if e.Kind != trace.Granted && e.Kind != trace.Queued {
-		l := c.lane(e.Lock)
-		l.Markers = append(l.Markers, &marker{
-			Kind:    markerKind(e),
-			At:      e.At.Seconds(),
-			Client:  escape.Terminal(e.Client),
-			Label:   label(e),
-			Problem: e.IsProblem(),
-			Text:    text,
-			Cycle:   e.Cycle,
-			bar:     b,
-		})
+		c.addMarker(e, text, b)
 	}
 	return nil
+}
+
+// addMarker adds a marker for e on b or, if that is nil, below the bars.
+func (c *Chart) addMarker(e *trace.Event, text string, b *bar) {
+	m := &marker{
+		Kind:    markerKind(e),
+		At:      e.At.Seconds(),
+		Client:  escape.Terminal(e.Client),
+		Label:   label(e),
+		Problem: e.IsProblem(),
+		Text:    text,
+		Cycle:   e.Cycle,
+		bar:     b,
+	}
+	if m.Problem {
+		names, complete := e.Names()
+		m.AnyName = !complete
+		for _, name := range names {
+			m.Names = append(m.Names, escape.Terminal(name))
+		}
+	}
+	lock := cmp.Or(e.Lock, c.Lock)
+	if lock == "" && len(e.Locks) > 0 {
+		lock = e.Locks[0]
+	}
+	l := c.lane(cmp.Or(lock, "(no lock)"))
+	l.Markers = append(l.Markers, m)
+}
+
+// addOutcome adds the outcome of a job to its last bar in each lane.
+func (c *Chart) addOutcome(e *trace.Event) {
+	for _, lock := range e.Locks {
+		key := holder{lock, e.SessionID}
+		if b := c.ended[key]; b != nil {
+			b.Label += "; " + e.Outcome.String()
+			b.Events = append(b.Events, describe(e))
+			delete(c.ended, key)
+		}
+	}
 }
 
 func describe(e *trace.Event) string { return fmt.Sprintf("At %s (%s): %s", e.At, e.Position, e.Text) }
 
 func markerKind(e *trace.Event) trace.Kind {
-	if e.Kind == trace.Released && e.Loss != nil {
+	switch {
+	case e.Kind == trace.Released && e.Loss != nil:
 		return forcedRevocation
+	case e.IsLostInDeadlock():
+		return lostInDeadlock
+	case e.Outcome.IsFailure():
+		return failedJob
+	case e.Kind == trace.MinHoldEnded && e.IsProblem():
+		return trace.Revoked
 	}
 	return e.Kind
 }
@@ -234,6 +286,7 @@ func (c *Chart) updateBar(e *trace.Event, text string, visible bool) *bar {
 	if b != nil && visible {
 		b.To = e.At.Seconds()
 		b.Events = append(b.Events, text)
+		c.ended[holder{e.Lock, e.SessionID}] = b
 		c.lane(e.Lock).Bars = append(c.lane(e.Lock).Bars, b)
 	}
 	if e.Kind == trace.Queued || e.Kind == trace.Granted {
@@ -299,6 +352,8 @@ func label(e *trace.Event) string {
 		return sizeLabel(e)
 	case trace.Deadlock:
 		return "deadlock: " + escape.Terminal(e.Client) + " is the victim"
+	case trace.SessionEnded:
+		return escape.Terminal(e.Client) + " " + e.Outcome.String()
 	}
 	return ""
 }
@@ -307,11 +362,30 @@ func label(e *trace.Event) string {
 type layout struct {
 	Title   string   `json:"title"`
 	Scope   string   `json:"scope"`
-	Wall    bool     `json:"wall"` // times are Unix times
+	Wall    bool     `json:"wall"`  // times are Unix times
+	Zones   []zone   `json:"zones"` // for Unix times, oldest first
 	From    float64  `json:"from"`
 	To      float64  `json:"to"`
 	Lanes   []*lane  `json:"lanes"`   // the service, if it has a lane, and the locks, most waiting first
 	Symbols []symbol `json:"symbols"` // those in use
+
+	location *time.Location // for Unix times
+}
+
+// A zone is a period in which the time zone has one name and offset.
+type zone struct {
+	From   float64 `json:"from"`
+	Name   string  `json:"name"`
+	Offset int     `json:"offset"` // in seconds east of UTC
+}
+
+// zonesOf returns the zones of location between two Unix times.
+func zonesOf(location *time.Location, from, to float64) (zones []zone) {
+	for t := time.Unix(int64(from), 0).In(location); !t.IsZero() && float64(t.Unix()) <= to; _, t = t.ZoneBounds() {
+		name, offset := t.Zone()
+		zones = append(zones, zone{From: float64(t.Unix()), Name: name, Offset: offset})
+	}
+	return zones
 }
 
 // layout closes the open bars and assigns rows.
@@ -345,6 +419,10 @@ func (c *Chart) layout() (*layout, error) {
 		out.Lanes = append(out.Lanes, service)
 		used[trace.Stalled] = service.Bars != nil
 		used[trace.LeaderChanged] = service.Markers != nil
+	}
+	if out.Wall {
+		out.location = c.summary.First.Wall.Location()
+		out.Zones = zonesOf(out.location, min(out.From, out.To), max(out.From, out.To))
 	}
 	for _, lock := range c.locksByWaiting(out.From) {
 		l := c.lanes[lock]

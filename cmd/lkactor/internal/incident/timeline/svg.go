@@ -163,7 +163,7 @@ func (c *canvas) drawBar(b *bar, y float64) {
 	x := c.x(b.From)
 	width := max(c.x(b.To)-c.x(b.From), 1)
 	c.printf(`<rect class="%s" x="%.1f" y="%.1f" width="%.1f" height="%.0f" rx="3"><title>%s</title></rect>`,
-		class, x, y-rowHeight/2+1, width, rowHeight-2, html.EscapeString(b.Events[0]))
+		class, x, y-rowHeight/2+1, width, rowHeight-2, html.EscapeString(strings.Join(b.Events, "\n")))
 	for _, text := range []string{b.Label, b.Client} {
 		if textWidth(text)+12 <= width {
 			c.text(x+7, y, "", text)
@@ -180,8 +180,13 @@ func (c *canvas) drawSymbol(s symbol, x, y float64, tooltip string) {
 // drawAxis draws up to ten grid lines at round times.
 func (c *canvas) drawAxis(bottom float64) {
 	step := tickStep((c.To-c.From)/10, c.Wall)
+	offset := 0.0
+	if c.Wall {
+		offset = float64(c.Zones[0].Offset)
+		c.text(margin, plotTop-16, "dim", c.zoneNames())
+	}
 	for i := range 11 {
-		at := (math.Ceil(c.From/step) + float64(i)) * step
+		at := (math.Ceil((c.From+offset)/step)+float64(i))*step - offset
 		if at > c.To {
 			break
 		}
@@ -192,12 +197,18 @@ func (c *canvas) drawAxis(bottom float64) {
 				format = "Jan 2 15h"
 			}
 			micros := int64(math.Round(at * 1e6))
-			label = time.UnixMicro(micros).UTC().Format(format)
+			label = time.UnixMicro(micros).In(c.location).Format(format)
 		}
 		c.printf(`<path class="grid" d="M%.1f %.0fV%.0f"/>`, c.x(at), plotTop-6, bottom)
 		center := min(c.x(at), svgWidth-textWidth(label)/2)
 		c.text(center, plotTop-16, "dim middle", label)
 	}
+}
+
+// zoneNames returns the name of the first zone, and that of the last if it differs.
+func (c *canvas) zoneNames() string {
+	names := []string{c.Zones[0].Name, c.Zones[len(c.Zones)-1].Name}
+	return strings.Join(slices.Compact(names), "/")
 }
 
 // tickStep returns a round number of seconds that is at least atLeast.

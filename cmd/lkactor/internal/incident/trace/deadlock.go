@@ -18,7 +18,6 @@ func (t *tracer) deadlock(e *Event, d *lease.Deadlock) {
 	// the cause to the text.
 	if c := d.Requester; c != nil {
 		e.closedBy.client = c.Name
-		e.others = []*lease.ClientInfo{c}
 		e.Text = fmt.Sprintf("deadlock: the acquire by %s closed a cycle; %s", escape.Quoted(c.Name), e.Text)
 	}
 	// If a request has many victims, only the first ones come with their cycle.
@@ -26,7 +25,6 @@ func (t *tracer) deadlock(e *Event, d *lease.Deadlock) {
 		return
 	}
 	e.Text += fmt.Sprintf(", the youngest of %d", d.Count)
-	e.others = append(e.others, d.Members...)
 	for _, w := range d.Through {
 		blocker := "held by " + escape.Quoted(w.Blocker.Name)
 		// In a plain log, a blocker without a token is queued ahead. In a history, a missing token
@@ -34,7 +32,6 @@ func (t *tracer) deadlock(e *Event, d *lease.Deadlock) {
 		if w.Token == 0 && !t.isHistory {
 			blocker = "queued behind " + escape.Quoted(w.Blocker.Name)
 		}
-		e.Locks = append(e.Locks, w.Lock)
 		line := fmt.Sprintf("%s waits for %s, %s", escape.Quoted(w.Waiter.Name), escape.Quoted(w.Lock), blocker)
 		if w.StuckHolders > 0 {
 			line += fmt.Sprintf(" (%d of its holders are deadlocked)", w.StuckHolders)

@@ -16,7 +16,7 @@ const paths = new Map(chart.symbols.map((symbol) => [symbol.kind, symbol.path]))
 
 // An item is a bar or a marker.
 for (const lane of chart.lanes) {
-  lane.height = (lane.rows + 1) * ROW_HEIGHT + 2 * LANE_PADDING;
+  lane.height = (lane.rows + stackProblems(lane)) * ROW_HEIGHT + 2 * LANE_PADDING;
   lane.items = [...lane.bars, ...lane.markers];
   for (const item of lane.items) {
     item.lane = lane;
@@ -24,6 +24,20 @@ for (const lane of chart.lanes) {
   }
   lane.items.sort((a, b) => a.at - b.at);
 }
+
+// Gives each problem of one instant its own row below the bars, because no zoom could separate
+// them. It returns the number of those rows.
+function stackProblems(lane) {
+  const counts = new Map(); // by time
+  for (const marker of lane.markers.filter(({ problem, row }) => problem && row === lane.rows)) {
+    const earlier = counts.get(marker.at) ?? 0;
+    marker.row += earlier;
+    counts.set(marker.at, earlier + 1);
+  }
+  return d3.max(counts.values()) ?? 1;
+}
+
+const zoneAt = (seconds) => chart.zones.findLast(({ from }) => from <= seconds) ?? chart.zones[0];
 
 let lanes = []; // those that match the filter
 let problems = []; // in those lanes, in time order
@@ -80,7 +94,8 @@ function render() {
   }
 
   add(svg, "rect", { class: "background", width, height: AXIS_HEIGHT });
-  addText(12, AXIS_HEIGHT / 2, "dim", chart.wall ? "UTC" : "seconds");
+  const units = chart.wall ? new Set(x.domain().map((at) => zoneAt(at).name)) : ["seconds"];
+  addText(12, AXIS_HEIGHT / 2, "dim unit", [...units].join("/"));
   for (const { at, label } of ticks) addText(x(at), AXIS_HEIGHT / 2, "dim middle tick", label);
 }
 
@@ -97,11 +112,15 @@ function axisTicks(x) {
   const count = Math.max(2, (x.range()[1] - x.range()[0]) / 120);
   if (!chart.wall) return x.ticks(count).filter(Number.isInteger).map((at) => ({ at, label: at }));
 
-  const milliseconds = x.domain().map((seconds) => seconds * 1000);
+  // D3 knows only UTC and the browser's zone, so shift the times by the offset of the chart's zone.
+  const { offset } = zoneAt(x.domain()[0]);
+  const milliseconds = x.domain().map((seconds) => (seconds + offset) * 1000);
   const dates = d3.scaleUtc().domain(milliseconds).ticks(count);
   return dates.map((date) => {
-    const [day, time] = date.toISOString().replace(/(\.000)?Z/, "").split("T");
-    return { at: date / 1000, label: time === "00:00:00" ? day : time };
+    const at = date / 1000 - offset;
+    const local = new Date(date.getTime() + (zoneAt(at).offset - offset) * 1000);
+    const [day, time] = local.toISOString().replace(/(\.000)?Z/, "").split("T");
+    return { at, label: time === "00:00:00" ? day : time };
   });
 }
 
@@ -140,10 +159,10 @@ function renderBars(bars, x) {
 function renderMarkers(markers, x) {
   const [left, right] = x.range();
   const drawnAt = new Map(); // by row and kind, to skip markers that would overlap
-  let labelLimit = right; // where the next marker below the bars starts
+  const labelLimits = []; // per row below the bars: where the next marker starts
   for (const marker of markers.toReversed()) {
     const at = x(marker.at);
-    const key = `${marker.row} ${marker.kind}`;
+    const key = `${marker.row} ${marker.kind} ${marker.problem} ${marker.matches}`;
     const overlapsNext = drawnAt.get(key) - at < 8;
     if (at < left || at > right || overlapsNext) continue;
     drawnAt.set(key, at);
@@ -154,11 +173,11 @@ function renderMarkers(markers, x) {
     makeInteractive(path, marker);
 
     if (marker.row < marker.lane.rows) continue;
-    const labelFits = marker.label && at + marker.label.length * CHAR_WIDTH + 16 < labelLimit;
+    const labelFits = marker.label && at + marker.label.length * CHAR_WIDTH + 16 < (labelLimits[marker.row] ?? right);
     if (labelFits && marker.matches) {
       addText(at + 10, y, `${marker.kind}-label`, marker.label);
     }
-    labelLimit = at;
+    labelLimits[marker.row] = at;
   }
 }
 
@@ -185,7 +204,9 @@ function applyFilter() {
   const query = filter.value.trim().toLowerCase();
   const matches = (name) => name.toLowerCase().includes(query);
   for (const lane of chart.lanes) {
-    for (const item of lane.items) item.matches = matches(lane.name) || matches(item.client);
+    for (const item of lane.items) {
+      item.matches = item.anyName || [lane.name, item.client, ...(item.names ?? [])].some(matches);
+    }
   }
 
   lanes = chart.lanes.filter((lane) => lane.items.some((item) => item.matches));
@@ -280,6 +301,7 @@ const shortcuts = {
 };
 
 document.addEventListener("keydown", (event) => {
+  if (event.target === filter && event.key === "Enter") viewport.focus();
   const typing = event.target === filter && event.key !== "Escape";
   const scrollingPanel = event.target.closest("aside") && event.key.startsWith("Arrow");
   const hasModifier = event.ctrlKey || event.metaKey || event.altKey;
