@@ -38,6 +38,9 @@ func fill(m protoreflect.Message, depth int) {
 			for _, key := range []string{"b", awkward, "", "a"} {
 				m.Mutable(field).Map().Set(protoreflect.ValueOf(key).MapKey(), protoreflect.ValueOf(key))
 			}
+		case field.Message() == nil && field.IsList():
+			m.Mutable(field).List().Append(sample(field))
+			m.Mutable(field).List().Append(sample(field))
 		case field.Message() == nil:
 			m.Set(field, sample(field))
 		case depth > 0 && field.IsList():

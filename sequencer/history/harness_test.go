@@ -141,7 +141,8 @@ func (s *service) step(random *rand.Rand) {
 // A result has all responses of a search.
 type result struct {
 	*pb.ReadHistoryResponse
-	pages int
+	pages        int
+	withoutLease []string // the locks of the writes with that mark
 }
 
 func source(t *testing.T, dir string) *history.Source {
@@ -171,10 +172,17 @@ func searchAll(t *testing.T, dirs ...string) result {
 func run(t *testing.T, s history.Search, req *pb.ReadHistoryRequest, user *access.User) result {
 	t.Helper()
 	r := result{ReadHistoryResponse: new(pb.ReadHistoryResponse)}
+	var withoutLease []string
 	must(t, s.Run(t.Context(), req, user, func(page *pb.ReadHistoryResponse) error {
+		for _, e := range page.Events {
+			if e.WithoutLease {
+				withoutLease = append(withoutLease, e.Lock)
+				e.WithoutLease = false // so that e equals the recorded event
+			}
+		}
 		page.Events = append(r.Events, page.Events...)
 		page.Warnings = append(r.Warnings, page.Warnings...)
-		r = result{page, r.pages + 1}
+		r = result{page, r.pages + 1, withoutLease}
 		return nil
 	}))
 	return r

@@ -17,6 +17,8 @@ func TestExplainPage(t *testing.T) {
 	browser := startExplainBrowser(t) // starting it takes longer than most of the tests
 	t.Run("Pointer", func(t *testing.T) { testExplainPointer(t, browser) })
 	t.Run("Keyboard", func(t *testing.T) { testExplainKeyboard(t, browser) })
+	t.Run("Deadlocks", func(t *testing.T) { testExplainDeadlocks(t, browser) })
+	t.Run("Zone", func(t *testing.T) { testExplainZone(t, browser) })
 	t.Run("HostileNames", func(t *testing.T) { testExplainHostileNames(t, browser) })
 	t.Run("WallClock", func(t *testing.T) { testExplainWallClock(t, browser) })
 	t.Run("LargeLog", func(t *testing.T) { testExplainLargeLog(t, browser) })
@@ -54,12 +56,47 @@ func testExplainKeyboard(t *testing.T, browser explainBrowser) {
 	p.press("n")
 	p.wantText("#details", `"billing" waits for "ledger", held by "payroll"`)
 	p.click("#filter")
-	p.press("l", "e", "d")
-	if got := p.text("#chart .name"); got != "ledger" {
+	p.press("n", "o", "n", "e")
+	if got := p.text("#chart .name"); got != "" {
 		t.Errorf("the filter shows %q", got)
+	}
+	p.press(kb.Enter)
+	if got := p.eval("document.activeElement.id"); got != "viewport" {
+		t.Errorf("after Enter, %q has the focus", got)
 	}
 	p.press(kb.Escape)
 	p.wantText("#chart .name", "accounts\nledger")
+}
+
+func testExplainDeadlocks(t *testing.T, browser explainBrowser) {
+	p := openExplainPage(t, browser, readExplainExample(t, "docs/examples/incidents/ring.ndjson"))
+	p.wantText("#legend", "lost in a deadlock")
+	for _, name := range []string{"billing", "ledger", "accounts", "payroll"} {
+		p.click("#filter")
+		p.press(kb.Escape, name)
+		p.wantText("#problems", "closed a cycle")
+	}
+
+	p = openExplainPage(t, browser, `[["acquire",0,"old","A",60],["acquire",1,"x","B",60,"shared"],
+		["acquire",1,"y","B",60,"shared"],["acquire",2,"x","A",60],["acquire",2,"y","A",60],
+		["acquire",3,"old","B",60],["inspect",9,"A"]]`)
+	for _, kind := range []string{"deadlock", "victim"} {
+		positions := `new Set([...document.querySelectorAll("#chart .` + kind + `")].map((e) => e.getAttribute("transform")))`
+		if got := p.eval(positions + ".size"); got != "2" {
+			t.Errorf("two victims have %s marks of the kind %s", got, kind)
+		}
+	}
+}
+
+func testExplainZone(t *testing.T, browser explainBrowser) {
+	history := readExplainExample(t, "docs/examples/incidents/outage.ndjson")
+	utc := openExplainPage(t, browser, history, "--zone", "UTC").text(".tick")
+	p := openExplainPage(t, browser, history, "--zone", "Asia/Tokyo")
+	p.wantText(".unit", "JST")
+	p.wantText(".tick", strings.NewReplacer("\n02:", "\n11:", "\n03:", "\n12:").Replace("\n" + utc)[1:])
+	if p.text(".tick") == utc {
+		t.Errorf("both zones have the ticks %q", utc)
+	}
 }
 
 func testExplainHostileNames(t *testing.T, browser explainBrowser) {
