@@ -32,6 +32,7 @@ type liveState struct {
 
 	locks     lockIndex
 	sessions  sessionIndex
+	nested    nestedIndex
 	usage     map[string]Usage // by user
 	snapshots []*snapshot      // in progress
 }
@@ -45,6 +46,7 @@ func NewLive() *Machine {
 		sets:     newSetAgenda(),
 		locks:    newLockIndex(),
 		sessions: newSessionIndex(),
+		nested:   newNestedIndex(),
 		usage:    make(map[string]Usage),
 	}
 	return m
@@ -62,10 +64,16 @@ func (m *Machine) OldestWait() lease.Instant { return m.live.waitStarts.next() }
 func (s *liveState) trackWait(e *lease.Event) {
 	switch {
 	case e.Type == lease.EventQueued:
-		s.waitStarts.set(e.Client.Index, e.Since)
+		s.setWait(e.Client, e.Since)
 	case e.Type == lease.EventWithdrawn, e.FromQueue:
-		s.waitStarts.set(e.Client.Index, lease.Never)
+		s.setWait(e.Client, lease.Never)
 	}
+}
+
+// setWait records when the wait of a session began, or [lease.Never] if it has ended.
+func (s *liveState) setWait(c *lease.ClientInfo, since lease.Instant) {
+	s.waitStarts.set(c.Index, since)
+	s.nested.update(c, since != lease.Never)
 }
 
 // nextNumber returns a new arrival number. Queues are ordered by these numbers, so a set keeps its

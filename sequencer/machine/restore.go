@@ -263,7 +263,7 @@ func (r *restorer) restoreEntry(lock string, s *pb.LockState_Entry) (lease.Entry
 		session.Leases = append(session.Leases, e)
 	case session.Waiting == "":
 		session.Waiting = lock
-		r.live.waitStarts.set(c.info.Index, e.Since)
+		r.live.setWait(c.info, e.Since)
 		if err := r.checkRequest(&e, &session.Session.Last); err != nil {
 			return e, err
 		}

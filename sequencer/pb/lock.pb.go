@@ -1868,6 +1868,7 @@ type ListLocksRequest struct {
 	Contended bool `protobuf:"varint,4,opt,name=contended,proto3" json:"contended,omitempty"`
 	// Return only locks whose name contains this string. Like host, it makes the server skip locks,
 	// and a page ends after at most 8,192 of them. It may then be empty and still have a next_cursor.
+	// Both filters, here and in ListSessionsRequest, ignore case and surrounding spaces.
 	Contains string `protobuf:"bytes,5,opt,name=contains,proto3" json:"contains,omitempty"`
 	// Return only locks for which a session with this metadata entry "host" is among the first 1,000
 	// holders or waiters, or has left the minimum hold.
@@ -2226,15 +2227,21 @@ type GetWaitChainResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The requested session, followed breadth first by the listed holders that are waiting
 	// themselves. Holders that wait for their own semaphore's queue (Holder.circular) are not
-	// followed, so the links form no cycle. Empty if the session is not waiting. At most 100 links.
+	// followed. A session also has a link for each of its first 10 waiting nested jobs (A6), and only
+	// those links can close a cycle. Empty if the session waits for nothing. At most 100 links.
 	Links []*GetWaitChainResponse_Link `protobuf:"bytes,1,rep,name=links,proto3" json:"links,omitempty"`
 	// Set if holders or links were left out.
 	Truncated bool   `protobuf:"varint,2,opt,name=truncated,proto3" json:"truncated,omitempty"`
 	Revision  uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The IDs of the listed holders that are waiting, but whose links were left out. Call
-	// GetWaitChain for them to continue. Any other listed holder without a link is a root blocker,
-	// one that is not itself waiting, unless it is circular.
-	ContinuesAt   []string `protobuf:"bytes,4,rep,name=continues_at,json=continuesAt,proto3" json:"continues_at,omitempty"`
+	// GetWaitChain for them to continue.
+	ContinuesAt []string `protobuf:"bytes,4,rep,name=continues_at,json=continuesAt,proto3" json:"continues_at,omitempty"`
+	// The first 10 root blockers of the session, even if they lie beyond the links. The paused pools
+	// that it needs come first, and holders on a cycle last. The others are in depth-first order,
+	// oldest holder first. A path that ends at a lock that the user may not see has no root.
+	Roots []*GetWaitChainResponse_Root `protobuf:"bytes,5,rep,name=roots,proto3" json:"roots,omitempty"`
+	// The number of root blockers found, including those that were left out.
+	RootCount     uint32 `protobuf:"varint,6,opt,name=root_count,json=rootCount,proto3" json:"root_count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2295,6 +2302,20 @@ func (x *GetWaitChainResponse) GetContinuesAt() []string {
 		return x.ContinuesAt
 	}
 	return nil
+}
+
+func (x *GetWaitChainResponse) GetRoots() []*GetWaitChainResponse_Root {
+	if x != nil {
+		return x.Roots
+	}
+	return nil
+}
+
+func (x *GetWaitChainResponse) GetRootCount() uint32 {
+	if x != nil {
+		return x.RootCount
+	}
+	return 0
 }
 
 type ListEventsRequest struct {
@@ -2733,13 +2754,16 @@ type GetStatsResponse struct {
 	//
 	// Deprecated: Marked as deprecated in lkactor/v1/lock.proto.
 	Blockers []*GetStatsResponse_Blocker `protobuf:"bytes,4,rep,name=blockers,proto3" json:"blockers,omitempty"`
-	// The 10 root blockers with the highest longest_wait_behind. None of them is waiting, except for
-	// a lock that the user may not see.
+	// At most 10 root blockers, highest longest_wait_behind first: the first 5 in that order, and of
+	// the others those that block the most sessions. None of them is waiting, except on a cycle or
+	// for a lock that the user may not see.
 	Roots []*GetStatsResponse_Blocker `protobuf:"bytes,5,rep,name=roots,proto3" json:"roots,omitempty"`
 	// Set if the search for blockers stopped after 8,192 locks and holders. It starts with the
 	// service's 256 oldest requests. It then goes by lock name. A chain that it could not follow to
 	// its end has no entry in roots.
-	Truncated     bool `protobuf:"varint,6,opt,name=truncated,proto3" json:"truncated,omitempty"`
+	Truncated bool `protobuf:"varint,6,opt,name=truncated,proto3" json:"truncated,omitempty"`
+	// The number of root blockers found, including those that were left out of roots.
+	RootCount     uint32 `protobuf:"varint,7,opt,name=root_count,json=rootCount,proto3" json:"root_count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2815,6 +2839,13 @@ func (x *GetStatsResponse) GetTruncated() bool {
 		return x.Truncated
 	}
 	return false
+}
+
+func (x *GetStatsResponse) GetRootCount() uint32 {
+	if x != nil {
+		return x.RootCount
+	}
+	return 0
 }
 
 type GetUserRequest struct {
@@ -3948,7 +3979,8 @@ type GetSessionResponse_Blocked struct {
 	Waiter *Waiter                `protobuf:"bytes,1,opt,name=waiter,proto3" json:"waiter,omitempty"`
 	// The lock that it waits for.
 	Lock string `protobuf:"bytes,2,opt,name=lock,proto3" json:"lock,omitempty"`
-	// The holder of that lock: the requested session, or the waiter of an earlier entry.
+	// The holder of that lock: the requested session, the waiter of an earlier entry, or a session
+	// in which that waiter is nested.
 	Holder        *SessionInfo `protobuf:"bytes,3,opt,name=holder,proto3" json:"holder,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4008,9 +4040,12 @@ func (x *GetSessionResponse_Blocked) GetHolder() *SessionInfo {
 // Link is a waiting session and the lock it waits for. A lock that the user may not see has only
 // the name "(redacted)".
 type GetWaitChainResponse_Link struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Waiter        *Waiter                `protobuf:"bytes,1,opt,name=waiter,proto3" json:"waiter,omitempty"`
-	Lock          *Lock                  `protobuf:"bytes,2,opt,name=lock,proto3" json:"lock,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Waiter *Waiter                `protobuf:"bytes,1,opt,name=waiter,proto3" json:"waiter,omitempty"`
+	Lock   *Lock                  `protobuf:"bytes,2,opt,name=lock,proto3" json:"lock,omitempty"`
+	// Set if the waiter is a nested job: the ID of the session that waits for it. If the user may
+	// not see the nested job's lock, the link has that session as its waiter instead.
+	ParentId      string `protobuf:"bytes,3,opt,name=parent_id,json=parentId,proto3" json:"parent_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4059,6 +4094,95 @@ func (x *GetWaitChainResponse_Link) GetLock() *Lock {
 	return nil
 }
 
+func (x *GetWaitChainResponse_Link) GetParentId() string {
+	if x != nil {
+		return x.ParentId
+	}
+	return ""
+}
+
+// Root is a root blocker: a holder, the minimum hold on lock, or the pause of lock.
+type GetWaitChainResponse_Root struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Without its holders and waiters. It has min_hold only if that is the blocker.
+	Lock *Lock `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`
+	// Unset for a minimum hold or a pause.
+	Holder *Holder `protobuf:"bytes,2,opt,name=holder,proto3" json:"holder,omitempty"`
+	// The limit of the request through which the search has reached lock.
+	Limit uint32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	// As in GetStatsResponse.Blocker.
+	Cycle bool `protobuf:"varint,4,opt,name=cycle,proto3" json:"cycle,omitempty"`
+	// Set for the pause of a pool that the requested session needs while it is in another queue.
+	OtherQueue    bool `protobuf:"varint,5,opt,name=other_queue,json=otherQueue,proto3" json:"other_queue,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetWaitChainResponse_Root) Reset() {
+	*x = GetWaitChainResponse_Root{}
+	mi := &file_lkactor_v1_lock_proto_msgTypes[51]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetWaitChainResponse_Root) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetWaitChainResponse_Root) ProtoMessage() {}
+
+func (x *GetWaitChainResponse_Root) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_lock_proto_msgTypes[51]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetWaitChainResponse_Root.ProtoReflect.Descriptor instead.
+func (*GetWaitChainResponse_Root) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{32, 1}
+}
+
+func (x *GetWaitChainResponse_Root) GetLock() *Lock {
+	if x != nil {
+		return x.Lock
+	}
+	return nil
+}
+
+func (x *GetWaitChainResponse_Root) GetHolder() *Holder {
+	if x != nil {
+		return x.Holder
+	}
+	return nil
+}
+
+func (x *GetWaitChainResponse_Root) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *GetWaitChainResponse_Root) GetCycle() bool {
+	if x != nil {
+		return x.Cycle
+	}
+	return false
+}
+
+func (x *GetWaitChainResponse_Root) GetOtherQueue() bool {
+	if x != nil {
+		return x.OtherQueue
+	}
+	return false
+}
+
 type GetStatsResponse_Totals struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Sessions uint32                 `protobuf:"varint,1,opt,name=sessions,proto3" json:"sessions,omitempty"`
@@ -4077,7 +4201,7 @@ type GetStatsResponse_Totals struct {
 
 func (x *GetStatsResponse_Totals) Reset() {
 	*x = GetStatsResponse_Totals{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[51]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4089,7 +4213,7 @@ func (x *GetStatsResponse_Totals) String() string {
 func (*GetStatsResponse_Totals) ProtoMessage() {}
 
 func (x *GetStatsResponse_Totals) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[51]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4159,7 +4283,7 @@ type GetStatsResponse_Sample struct {
 
 func (x *GetStatsResponse_Sample) Reset() {
 	*x = GetStatsResponse_Sample{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[52]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4171,7 +4295,7 @@ func (x *GetStatsResponse_Sample) String() string {
 func (*GetStatsResponse_Sample) ProtoMessage() {}
 
 func (x *GetStatsResponse_Sample) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[52]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4236,14 +4360,17 @@ type GetStatsResponse_Blocker struct {
 	// The number of sessions that wait for lock, directly or through other sessions.
 	Blocked uint32 `protobuf:"varint,11,opt,name=blocked,proto3" json:"blocked,omitempty"`
 	// The stored size of lock, as in Lock.
-	Size          *uint32 `protobuf:"varint,12,opt,name=size,proto3,oneof" json:"size,omitempty"`
+	Size *uint32 `protobuf:"varint,12,opt,name=size,proto3,oneof" json:"size,omitempty"`
+	// Set if the holder is waiting, through a nested job, for its own lease on lock. The service
+	// does not break such a cycle (A6).
+	Cycle         bool `protobuf:"varint,13,opt,name=cycle,proto3" json:"cycle,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetStatsResponse_Blocker) Reset() {
 	*x = GetStatsResponse_Blocker{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[53]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4255,7 +4382,7 @@ func (x *GetStatsResponse_Blocker) String() string {
 func (*GetStatsResponse_Blocker) ProtoMessage() {}
 
 func (x *GetStatsResponse_Blocker) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[53]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4355,6 +4482,13 @@ func (x *GetStatsResponse_Blocker) GetSize() uint32 {
 	return 0
 }
 
+func (x *GetStatsResponse_Blocker) GetCycle() bool {
+	if x != nil {
+		return x.Cycle
+	}
+	return false
+}
+
 type BatchResponse_Item struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The index in BatchRequest.requests.
@@ -4366,7 +4500,7 @@ type BatchResponse_Item struct {
 
 func (x *BatchResponse_Item) Reset() {
 	*x = BatchResponse_Item{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[55]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4378,7 +4512,7 @@ func (x *BatchResponse_Item) String() string {
 func (*BatchResponse_Item) ProtoMessage() {}
 
 func (x *BatchResponse_Item) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[55]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4587,15 +4721,26 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\brevision\x18\x03 \x01(\x04R\brevision\"4\n" +
 	"\x13GetWaitChainRequest\x12\x1d\n" +
 	"\n" +
-	"session_id\x18\x01 \x01(\tR\tsessionId\"\x8a\x02\n" +
+	"session_id\x18\x01 \x01(\tR\tsessionId\"\xab\x04\n" +
 	"\x14GetWaitChainResponse\x12;\n" +
 	"\x05links\x18\x01 \x03(\v2%.lkactor.v1.GetWaitChainResponse.LinkR\x05links\x12\x1c\n" +
 	"\ttruncated\x18\x02 \x01(\bR\ttruncated\x12\x1a\n" +
 	"\brevision\x18\x03 \x01(\x04R\brevision\x12!\n" +
-	"\fcontinues_at\x18\x04 \x03(\tR\vcontinuesAt\x1aX\n" +
+	"\fcontinues_at\x18\x04 \x03(\tR\vcontinuesAt\x12;\n" +
+	"\x05roots\x18\x05 \x03(\v2%.lkactor.v1.GetWaitChainResponse.RootR\x05roots\x12\x1d\n" +
+	"\n" +
+	"root_count\x18\x06 \x01(\rR\trootCount\x1au\n" +
 	"\x04Link\x12*\n" +
 	"\x06waiter\x18\x01 \x01(\v2\x12.lkactor.v1.WaiterR\x06waiter\x12$\n" +
-	"\x04lock\x18\x02 \x01(\v2\x10.lkactor.v1.LockR\x04lock\"\xe4\x01\n" +
+	"\x04lock\x18\x02 \x01(\v2\x10.lkactor.v1.LockR\x04lock\x12\x1b\n" +
+	"\tparent_id\x18\x03 \x01(\tR\bparentId\x1a\xa5\x01\n" +
+	"\x04Root\x12$\n" +
+	"\x04lock\x18\x01 \x01(\v2\x10.lkactor.v1.LockR\x04lock\x12*\n" +
+	"\x06holder\x18\x02 \x01(\v2\x12.lkactor.v1.HolderR\x06holder\x12\x14\n" +
+	"\x05limit\x18\x03 \x01(\rR\x05limit\x12\x14\n" +
+	"\x05cycle\x18\x04 \x01(\bR\x05cycle\x12\x1f\n" +
+	"\vother_queue\x18\x05 \x01(\bR\n" +
+	"otherQueue\"\xe4\x01\n" +
 	"\x11ListEventsRequest\x12*\n" +
 	"\x0eafter_revision\x18\x01 \x01(\x04H\x00R\rafterRevision\x88\x01\x01\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x1d\n" +
@@ -4629,14 +4774,17 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\bheld_for\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\aheldFor\x12:\n" +
 	"\vrefused_ago\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\n" +
 	"refusedAgo\"\x11\n" +
-	"\x0fGetStatsRequest\"\xf2\t\n" +
+	"\x0fGetStatsRequest\"\xa7\n" +
+	"\n" +
 	"\x10GetStatsResponse\x12;\n" +
 	"\x06totals\x18\x01 \x01(\v2#.lkactor.v1.GetStatsResponse.TotalsR\x06totals\x12=\n" +
 	"\asamples\x18\x02 \x03(\v2#.lkactor.v1.GetStatsResponse.SampleR\asamples\x12>\n" +
 	"\rsample_period\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\fsamplePeriod\x12D\n" +
 	"\bblockers\x18\x04 \x03(\v2$.lkactor.v1.GetStatsResponse.BlockerB\x02\x18\x01R\bblockers\x12:\n" +
 	"\x05roots\x18\x05 \x03(\v2$.lkactor.v1.GetStatsResponse.BlockerR\x05roots\x12\x1c\n" +
-	"\ttruncated\x18\x06 \x01(\bR\ttruncated\x1a\xe7\x01\n" +
+	"\ttruncated\x18\x06 \x01(\bR\ttruncated\x12\x1d\n" +
+	"\n" +
+	"root_count\x18\a \x01(\rR\trootCount\x1a\xe7\x01\n" +
 	"\x06Totals\x12\x1a\n" +
 	"\bsessions\x18\x01 \x01(\rR\bsessions\x12\x1d\n" +
 	"\n" +
@@ -4648,7 +4796,7 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\x06Sample\x12\x16\n" +
 	"\x06grants\x18\x01 \x01(\rR\x06grants\x126\n" +
 	"\tmean_wait\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\bmeanWait\x124\n" +
-	"\bmax_wait\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\amaxWait\x1a\x86\x04\n" +
+	"\bmax_wait\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\amaxWait\x1a\x9c\x04\n" +
 	"\aBlocker\x12*\n" +
 	"\x06holder\x18\x01 \x01(\v2\x12.lkactor.v1.HolderR\x06holder\x12%\n" +
 	"\x0edirect_waiters\x18\x02 \x01(\rR\rdirectWaiters\x12<\n" +
@@ -4664,7 +4812,8 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\fholder_count\x18\n" +
 	" \x01(\rR\vholderCount\x12\x18\n" +
 	"\ablocked\x18\v \x01(\rR\ablocked\x12\x17\n" +
-	"\x04size\x18\f \x01(\rH\x00R\x04size\x88\x01\x01B\a\n" +
+	"\x04size\x18\f \x01(\rH\x00R\x04size\x88\x01\x01\x12\x14\n" +
+	"\x05cycle\x18\r \x01(\bR\x05cycleB\a\n" +
 	"\x05_size\"\x10\n" +
 	"\x0eGetUserRequest\"\xd1\x01\n" +
 	"\x0fGetUserResponse\x12\x12\n" +
@@ -4790,7 +4939,7 @@ func file_lkactor_v1_lock_proto_rawDescGZIP() []byte {
 }
 
 var file_lkactor_v1_lock_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_lkactor_v1_lock_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
+var file_lkactor_v1_lock_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
 var file_lkactor_v1_lock_proto_goTypes = []any{
 	(ListSessionsRequest_State)(0),     // 0: lkactor.v1.ListSessionsRequest.State
 	(*OpenSessionRequest)(nil),         // 1: lkactor.v1.OpenSessionRequest
@@ -4844,195 +4993,199 @@ var file_lkactor_v1_lock_proto_goTypes = []any{
 	nil,                                // 49: lkactor.v1.OpenSessionRequest.MetadataEntry
 	(*GetSessionResponse_Blocked)(nil), // 50: lkactor.v1.GetSessionResponse.Blocked
 	(*GetWaitChainResponse_Link)(nil),  // 51: lkactor.v1.GetWaitChainResponse.Link
-	(*GetStatsResponse_Totals)(nil),    // 52: lkactor.v1.GetStatsResponse.Totals
-	(*GetStatsResponse_Sample)(nil),    // 53: lkactor.v1.GetStatsResponse.Sample
-	(*GetStatsResponse_Blocker)(nil),   // 54: lkactor.v1.GetStatsResponse.Blocker
-	nil,                                // 55: lkactor.v1.GetUserResponse.RolesEntry
-	(*BatchResponse_Item)(nil),         // 56: lkactor.v1.BatchResponse.Item
-	(*durationpb.Duration)(nil),        // 57: google.protobuf.Duration
-	(*Lease)(nil),                      // 58: lkactor.v1.Lease
-	(AcquireStatus)(0),                 // 59: lkactor.v1.AcquireStatus
-	(*Outcome)(nil),                    // 60: lkactor.v1.Outcome
-	(Mode)(0),                          // 61: lkactor.v1.Mode
-	(*Holder)(nil),                     // 62: lkactor.v1.Holder
-	(*MinHold)(nil),                    // 63: lkactor.v1.MinHold
-	(*WaitEdge)(nil),                   // 64: lkactor.v1.WaitEdge
-	(*Lock)(nil),                       // 65: lkactor.v1.Lock
-	(*Interval)(nil),                   // 66: lkactor.v1.Interval
-	(*Session)(nil),                    // 67: lkactor.v1.Session
-	(*Event)(nil),                      // 68: lkactor.v1.Event
-	(*SessionInfo)(nil),                // 69: lkactor.v1.SessionInfo
-	(*RevokeRequest)(nil),              // 70: lkactor.v1.RevokeRequest
-	(*RevokeSessionRequest)(nil),       // 71: lkactor.v1.RevokeSessionRequest
-	(*ResizeRequest)(nil),              // 72: lkactor.v1.ResizeRequest
-	(*Error)(nil),                      // 73: lkactor.v1.Error
-	(*RevokeResponse)(nil),             // 74: lkactor.v1.RevokeResponse
-	(*RevokeSessionResponse)(nil),      // 75: lkactor.v1.RevokeSessionResponse
-	(*ResizeResponse)(nil),             // 76: lkactor.v1.ResizeResponse
-	(*Waiter)(nil),                     // 77: lkactor.v1.Waiter
+	(*GetWaitChainResponse_Root)(nil),  // 52: lkactor.v1.GetWaitChainResponse.Root
+	(*GetStatsResponse_Totals)(nil),    // 53: lkactor.v1.GetStatsResponse.Totals
+	(*GetStatsResponse_Sample)(nil),    // 54: lkactor.v1.GetStatsResponse.Sample
+	(*GetStatsResponse_Blocker)(nil),   // 55: lkactor.v1.GetStatsResponse.Blocker
+	nil,                                // 56: lkactor.v1.GetUserResponse.RolesEntry
+	(*BatchResponse_Item)(nil),         // 57: lkactor.v1.BatchResponse.Item
+	(*durationpb.Duration)(nil),        // 58: google.protobuf.Duration
+	(*Lease)(nil),                      // 59: lkactor.v1.Lease
+	(AcquireStatus)(0),                 // 60: lkactor.v1.AcquireStatus
+	(*Outcome)(nil),                    // 61: lkactor.v1.Outcome
+	(Mode)(0),                          // 62: lkactor.v1.Mode
+	(*Holder)(nil),                     // 63: lkactor.v1.Holder
+	(*MinHold)(nil),                    // 64: lkactor.v1.MinHold
+	(*WaitEdge)(nil),                   // 65: lkactor.v1.WaitEdge
+	(*Lock)(nil),                       // 66: lkactor.v1.Lock
+	(*Interval)(nil),                   // 67: lkactor.v1.Interval
+	(*Session)(nil),                    // 68: lkactor.v1.Session
+	(*Event)(nil),                      // 69: lkactor.v1.Event
+	(*SessionInfo)(nil),                // 70: lkactor.v1.SessionInfo
+	(*RevokeRequest)(nil),              // 71: lkactor.v1.RevokeRequest
+	(*RevokeSessionRequest)(nil),       // 72: lkactor.v1.RevokeSessionRequest
+	(*ResizeRequest)(nil),              // 73: lkactor.v1.ResizeRequest
+	(*Error)(nil),                      // 74: lkactor.v1.Error
+	(*RevokeResponse)(nil),             // 75: lkactor.v1.RevokeResponse
+	(*RevokeSessionResponse)(nil),      // 76: lkactor.v1.RevokeSessionResponse
+	(*ResizeResponse)(nil),             // 77: lkactor.v1.ResizeResponse
+	(*Waiter)(nil),                     // 78: lkactor.v1.Waiter
 }
 var file_lkactor_v1_lock_proto_depIdxs = []int32{
-	57,  // 0: lkactor.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
+	58,  // 0: lkactor.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
 	49,  // 1: lkactor.v1.OpenSessionRequest.metadata:type_name -> lkactor.v1.OpenSessionRequest.MetadataEntry
-	57,  // 2: lkactor.v1.KeepAliveRequest.ttl:type_name -> google.protobuf.Duration
-	58,  // 3: lkactor.v1.KeepAliveResponse.leases:type_name -> lkactor.v1.Lease
-	59,  // 4: lkactor.v1.KeepAliveResponse.last_status:type_name -> lkactor.v1.AcquireStatus
-	60,  // 5: lkactor.v1.CloseSessionRequest.outcome:type_name -> lkactor.v1.Outcome
-	58,  // 6: lkactor.v1.CloseSessionResponse.leases:type_name -> lkactor.v1.Lease
-	61,  // 7: lkactor.v1.AcquireRequest.mode:type_name -> lkactor.v1.Mode
-	57,  // 8: lkactor.v1.AcquireRequest.ttl:type_name -> google.protobuf.Duration
-	57,  // 9: lkactor.v1.AcquireRequest.min_hold:type_name -> google.protobuf.Duration
-	57,  // 10: lkactor.v1.AcquireRequest.poll_timeout:type_name -> google.protobuf.Duration
+	58,  // 2: lkactor.v1.KeepAliveRequest.ttl:type_name -> google.protobuf.Duration
+	59,  // 3: lkactor.v1.KeepAliveResponse.leases:type_name -> lkactor.v1.Lease
+	60,  // 4: lkactor.v1.KeepAliveResponse.last_status:type_name -> lkactor.v1.AcquireStatus
+	61,  // 5: lkactor.v1.CloseSessionRequest.outcome:type_name -> lkactor.v1.Outcome
+	59,  // 6: lkactor.v1.CloseSessionResponse.leases:type_name -> lkactor.v1.Lease
+	62,  // 7: lkactor.v1.AcquireRequest.mode:type_name -> lkactor.v1.Mode
+	58,  // 8: lkactor.v1.AcquireRequest.ttl:type_name -> google.protobuf.Duration
+	58,  // 9: lkactor.v1.AcquireRequest.min_hold:type_name -> google.protobuf.Duration
+	58,  // 10: lkactor.v1.AcquireRequest.poll_timeout:type_name -> google.protobuf.Duration
 	8,   // 11: lkactor.v1.AcquireRequest.locks:type_name -> lkactor.v1.Claim
-	61,  // 12: lkactor.v1.Claim.mode:type_name -> lkactor.v1.Mode
-	57,  // 13: lkactor.v1.Claim.ttl:type_name -> google.protobuf.Duration
-	57,  // 14: lkactor.v1.Claim.min_hold:type_name -> google.protobuf.Duration
-	59,  // 15: lkactor.v1.AcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
-	58,  // 16: lkactor.v1.AcquireResponse.lease:type_name -> lkactor.v1.Lease
-	62,  // 17: lkactor.v1.AcquireResponse.holders:type_name -> lkactor.v1.Holder
-	63,  // 18: lkactor.v1.AcquireResponse.min_hold:type_name -> lkactor.v1.MinHold
-	64,  // 19: lkactor.v1.AcquireResponse.cycle:type_name -> lkactor.v1.WaitEdge
-	58,  // 20: lkactor.v1.AcquireResponse.leases:type_name -> lkactor.v1.Lease
-	59,  // 21: lkactor.v1.CancelAcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
-	57,  // 22: lkactor.v1.RenewRequest.ttl:type_name -> google.protobuf.Duration
-	58,  // 23: lkactor.v1.RenewResponse.lease:type_name -> lkactor.v1.Lease
-	65,  // 24: lkactor.v1.GetLockResponse.lock:type_name -> lkactor.v1.Lock
-	66,  // 25: lkactor.v1.GetLockResponse.timeline:type_name -> lkactor.v1.Interval
-	67,  // 26: lkactor.v1.GetSessionResponse.session:type_name -> lkactor.v1.Session
-	65,  // 27: lkactor.v1.GetSessionResponse.contended:type_name -> lkactor.v1.Lock
+	62,  // 12: lkactor.v1.Claim.mode:type_name -> lkactor.v1.Mode
+	58,  // 13: lkactor.v1.Claim.ttl:type_name -> google.protobuf.Duration
+	58,  // 14: lkactor.v1.Claim.min_hold:type_name -> google.protobuf.Duration
+	60,  // 15: lkactor.v1.AcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
+	59,  // 16: lkactor.v1.AcquireResponse.lease:type_name -> lkactor.v1.Lease
+	63,  // 17: lkactor.v1.AcquireResponse.holders:type_name -> lkactor.v1.Holder
+	64,  // 18: lkactor.v1.AcquireResponse.min_hold:type_name -> lkactor.v1.MinHold
+	65,  // 19: lkactor.v1.AcquireResponse.cycle:type_name -> lkactor.v1.WaitEdge
+	59,  // 20: lkactor.v1.AcquireResponse.leases:type_name -> lkactor.v1.Lease
+	60,  // 21: lkactor.v1.CancelAcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
+	58,  // 22: lkactor.v1.RenewRequest.ttl:type_name -> google.protobuf.Duration
+	59,  // 23: lkactor.v1.RenewResponse.lease:type_name -> lkactor.v1.Lease
+	66,  // 24: lkactor.v1.GetLockResponse.lock:type_name -> lkactor.v1.Lock
+	67,  // 25: lkactor.v1.GetLockResponse.timeline:type_name -> lkactor.v1.Interval
+	68,  // 26: lkactor.v1.GetSessionResponse.session:type_name -> lkactor.v1.Session
+	66,  // 27: lkactor.v1.GetSessionResponse.contended:type_name -> lkactor.v1.Lock
 	50,  // 28: lkactor.v1.GetSessionResponse.blocked:type_name -> lkactor.v1.GetSessionResponse.Blocked
-	65,  // 29: lkactor.v1.ListLocksResponse.locks:type_name -> lkactor.v1.Lock
+	66,  // 29: lkactor.v1.ListLocksResponse.locks:type_name -> lkactor.v1.Lock
 	0,   // 30: lkactor.v1.ListSessionsRequest.state:type_name -> lkactor.v1.ListSessionsRequest.State
-	67,  // 31: lkactor.v1.ListSessionsResponse.sessions:type_name -> lkactor.v1.Session
+	68,  // 31: lkactor.v1.ListSessionsResponse.sessions:type_name -> lkactor.v1.Session
 	51,  // 32: lkactor.v1.GetWaitChainResponse.links:type_name -> lkactor.v1.GetWaitChainResponse.Link
-	57,  // 33: lkactor.v1.ListEventsRequest.poll_timeout:type_name -> google.protobuf.Duration
-	68,  // 34: lkactor.v1.ListEventsResponse.events:type_name -> lkactor.v1.Event
-	68,  // 35: lkactor.v1.ListProblemsResponse.deadlocks:type_name -> lkactor.v1.Event
-	68,  // 36: lkactor.v1.ListProblemsResponse.expiries:type_name -> lkactor.v1.Event
-	68,  // 37: lkactor.v1.ListProblemsResponse.rejected_writes:type_name -> lkactor.v1.Event
-	38,  // 38: lkactor.v1.ListProblemsResponse.refusing_leases:type_name -> lkactor.v1.RefusingLease
-	68,  // 39: lkactor.v1.ListProblemsResponse.revocations:type_name -> lkactor.v1.Event
-	68,  // 40: lkactor.v1.ListProblemsResponse.failed_jobs:type_name -> lkactor.v1.Event
-	69,  // 41: lkactor.v1.RefusingLease.session:type_name -> lkactor.v1.SessionInfo
-	57,  // 42: lkactor.v1.RefusingLease.held_for:type_name -> google.protobuf.Duration
-	57,  // 43: lkactor.v1.RefusingLease.refused_ago:type_name -> google.protobuf.Duration
-	52,  // 44: lkactor.v1.GetStatsResponse.totals:type_name -> lkactor.v1.GetStatsResponse.Totals
-	53,  // 45: lkactor.v1.GetStatsResponse.samples:type_name -> lkactor.v1.GetStatsResponse.Sample
-	57,  // 46: lkactor.v1.GetStatsResponse.sample_period:type_name -> google.protobuf.Duration
-	54,  // 47: lkactor.v1.GetStatsResponse.blockers:type_name -> lkactor.v1.GetStatsResponse.Blocker
-	54,  // 48: lkactor.v1.GetStatsResponse.roots:type_name -> lkactor.v1.GetStatsResponse.Blocker
-	55,  // 49: lkactor.v1.GetUserResponse.roles:type_name -> lkactor.v1.GetUserResponse.RolesEntry
-	57,  // 50: lkactor.v1.GetUserResponse.max_ttl:type_name -> google.protobuf.Duration
-	68,  // 51: lkactor.v1.WatchResponse.events:type_name -> lkactor.v1.Event
-	47,  // 52: lkactor.v1.BatchRequest.requests:type_name -> lkactor.v1.Request
-	56,  // 53: lkactor.v1.BatchResponse.items:type_name -> lkactor.v1.BatchResponse.Item
-	1,   // 54: lkactor.v1.Request.open_session:type_name -> lkactor.v1.OpenSessionRequest
-	3,   // 55: lkactor.v1.Request.keep_alive:type_name -> lkactor.v1.KeepAliveRequest
-	5,   // 56: lkactor.v1.Request.close_session:type_name -> lkactor.v1.CloseSessionRequest
-	7,   // 57: lkactor.v1.Request.acquire:type_name -> lkactor.v1.AcquireRequest
-	10,  // 58: lkactor.v1.Request.cancel_acquire:type_name -> lkactor.v1.CancelAcquireRequest
-	12,  // 59: lkactor.v1.Request.renew:type_name -> lkactor.v1.RenewRequest
-	14,  // 60: lkactor.v1.Request.release:type_name -> lkactor.v1.ReleaseRequest
-	18,  // 61: lkactor.v1.Request.write:type_name -> lkactor.v1.WriteRequest
-	20,  // 62: lkactor.v1.Request.delete:type_name -> lkactor.v1.DeleteRequest
-	70,  // 63: lkactor.v1.Request.revoke:type_name -> lkactor.v1.RevokeRequest
-	71,  // 64: lkactor.v1.Request.revoke_session:type_name -> lkactor.v1.RevokeSessionRequest
-	22,  // 65: lkactor.v1.Request.read:type_name -> lkactor.v1.ReadRequest
-	24,  // 66: lkactor.v1.Request.get_lock:type_name -> lkactor.v1.GetLockRequest
-	26,  // 67: lkactor.v1.Request.get_session:type_name -> lkactor.v1.GetSessionRequest
-	28,  // 68: lkactor.v1.Request.list_locks:type_name -> lkactor.v1.ListLocksRequest
-	30,  // 69: lkactor.v1.Request.list_sessions:type_name -> lkactor.v1.ListSessionsRequest
-	32,  // 70: lkactor.v1.Request.get_wait_chain:type_name -> lkactor.v1.GetWaitChainRequest
-	34,  // 71: lkactor.v1.Request.list_events:type_name -> lkactor.v1.ListEventsRequest
-	36,  // 72: lkactor.v1.Request.list_problems:type_name -> lkactor.v1.ListProblemsRequest
-	39,  // 73: lkactor.v1.Request.get_stats:type_name -> lkactor.v1.GetStatsRequest
-	16,  // 74: lkactor.v1.Request.mark_done:type_name -> lkactor.v1.MarkDoneRequest
-	72,  // 75: lkactor.v1.Request.resize:type_name -> lkactor.v1.ResizeRequest
-	73,  // 76: lkactor.v1.Response.error:type_name -> lkactor.v1.Error
-	2,   // 77: lkactor.v1.Response.open_session:type_name -> lkactor.v1.OpenSessionResponse
-	4,   // 78: lkactor.v1.Response.keep_alive:type_name -> lkactor.v1.KeepAliveResponse
-	6,   // 79: lkactor.v1.Response.close_session:type_name -> lkactor.v1.CloseSessionResponse
-	9,   // 80: lkactor.v1.Response.acquire:type_name -> lkactor.v1.AcquireResponse
-	11,  // 81: lkactor.v1.Response.cancel_acquire:type_name -> lkactor.v1.CancelAcquireResponse
-	13,  // 82: lkactor.v1.Response.renew:type_name -> lkactor.v1.RenewResponse
-	15,  // 83: lkactor.v1.Response.release:type_name -> lkactor.v1.ReleaseResponse
-	19,  // 84: lkactor.v1.Response.write:type_name -> lkactor.v1.WriteResponse
-	21,  // 85: lkactor.v1.Response.delete:type_name -> lkactor.v1.DeleteResponse
-	74,  // 86: lkactor.v1.Response.revoke:type_name -> lkactor.v1.RevokeResponse
-	75,  // 87: lkactor.v1.Response.revoke_session:type_name -> lkactor.v1.RevokeSessionResponse
-	23,  // 88: lkactor.v1.Response.read:type_name -> lkactor.v1.ReadResponse
-	25,  // 89: lkactor.v1.Response.get_lock:type_name -> lkactor.v1.GetLockResponse
-	27,  // 90: lkactor.v1.Response.get_session:type_name -> lkactor.v1.GetSessionResponse
-	29,  // 91: lkactor.v1.Response.list_locks:type_name -> lkactor.v1.ListLocksResponse
-	31,  // 92: lkactor.v1.Response.list_sessions:type_name -> lkactor.v1.ListSessionsResponse
-	33,  // 93: lkactor.v1.Response.get_wait_chain:type_name -> lkactor.v1.GetWaitChainResponse
-	35,  // 94: lkactor.v1.Response.list_events:type_name -> lkactor.v1.ListEventsResponse
-	37,  // 95: lkactor.v1.Response.list_problems:type_name -> lkactor.v1.ListProblemsResponse
-	40,  // 96: lkactor.v1.Response.get_stats:type_name -> lkactor.v1.GetStatsResponse
-	17,  // 97: lkactor.v1.Response.mark_done:type_name -> lkactor.v1.MarkDoneResponse
-	76,  // 98: lkactor.v1.Response.resize:type_name -> lkactor.v1.ResizeResponse
-	77,  // 99: lkactor.v1.GetSessionResponse.Blocked.waiter:type_name -> lkactor.v1.Waiter
-	69,  // 100: lkactor.v1.GetSessionResponse.Blocked.holder:type_name -> lkactor.v1.SessionInfo
-	77,  // 101: lkactor.v1.GetWaitChainResponse.Link.waiter:type_name -> lkactor.v1.Waiter
-	65,  // 102: lkactor.v1.GetWaitChainResponse.Link.lock:type_name -> lkactor.v1.Lock
-	57,  // 103: lkactor.v1.GetStatsResponse.Totals.longest_wait:type_name -> google.protobuf.Duration
-	57,  // 104: lkactor.v1.GetStatsResponse.Sample.mean_wait:type_name -> google.protobuf.Duration
-	57,  // 105: lkactor.v1.GetStatsResponse.Sample.max_wait:type_name -> google.protobuf.Duration
-	62,  // 106: lkactor.v1.GetStatsResponse.Blocker.holder:type_name -> lkactor.v1.Holder
-	57,  // 107: lkactor.v1.GetStatsResponse.Blocker.longest_wait:type_name -> google.protobuf.Duration
-	69,  // 108: lkactor.v1.GetStatsResponse.Blocker.chain_start:type_name -> lkactor.v1.SessionInfo
-	63,  // 109: lkactor.v1.GetStatsResponse.Blocker.min_hold:type_name -> lkactor.v1.MinHold
-	57,  // 110: lkactor.v1.GetStatsResponse.Blocker.longest_wait_behind:type_name -> google.protobuf.Duration
-	48,  // 111: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
-	1,   // 112: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
-	3,   // 113: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
-	5,   // 114: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
-	7,   // 115: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
-	10,  // 116: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
-	12,  // 117: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
-	14,  // 118: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
-	16,  // 119: lkactor.v1.LockService.MarkDone:input_type -> lkactor.v1.MarkDoneRequest
-	18,  // 120: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
-	20,  // 121: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
-	22,  // 122: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
-	24,  // 123: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
-	26,  // 124: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
-	28,  // 125: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
-	30,  // 126: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
-	32,  // 127: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
-	34,  // 128: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
-	36,  // 129: lkactor.v1.LockService.ListProblems:input_type -> lkactor.v1.ListProblemsRequest
-	39,  // 130: lkactor.v1.LockService.GetStats:input_type -> lkactor.v1.GetStatsRequest
-	41,  // 131: lkactor.v1.LockService.GetUser:input_type -> lkactor.v1.GetUserRequest
-	43,  // 132: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
-	45,  // 133: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
-	2,   // 134: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
-	4,   // 135: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
-	6,   // 136: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
-	9,   // 137: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
-	11,  // 138: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
-	13,  // 139: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
-	15,  // 140: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
-	17,  // 141: lkactor.v1.LockService.MarkDone:output_type -> lkactor.v1.MarkDoneResponse
-	19,  // 142: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
-	21,  // 143: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
-	23,  // 144: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
-	25,  // 145: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
-	27,  // 146: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
-	29,  // 147: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
-	31,  // 148: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
-	33,  // 149: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
-	35,  // 150: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
-	37,  // 151: lkactor.v1.LockService.ListProblems:output_type -> lkactor.v1.ListProblemsResponse
-	40,  // 152: lkactor.v1.LockService.GetStats:output_type -> lkactor.v1.GetStatsResponse
-	42,  // 153: lkactor.v1.LockService.GetUser:output_type -> lkactor.v1.GetUserResponse
-	44,  // 154: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
-	46,  // 155: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
-	134, // [134:156] is the sub-list for method output_type
-	112, // [112:134] is the sub-list for method input_type
-	112, // [112:112] is the sub-list for extension type_name
-	112, // [112:112] is the sub-list for extension extendee
-	0,   // [0:112] is the sub-list for field type_name
+	52,  // 33: lkactor.v1.GetWaitChainResponse.roots:type_name -> lkactor.v1.GetWaitChainResponse.Root
+	58,  // 34: lkactor.v1.ListEventsRequest.poll_timeout:type_name -> google.protobuf.Duration
+	69,  // 35: lkactor.v1.ListEventsResponse.events:type_name -> lkactor.v1.Event
+	69,  // 36: lkactor.v1.ListProblemsResponse.deadlocks:type_name -> lkactor.v1.Event
+	69,  // 37: lkactor.v1.ListProblemsResponse.expiries:type_name -> lkactor.v1.Event
+	69,  // 38: lkactor.v1.ListProblemsResponse.rejected_writes:type_name -> lkactor.v1.Event
+	38,  // 39: lkactor.v1.ListProblemsResponse.refusing_leases:type_name -> lkactor.v1.RefusingLease
+	69,  // 40: lkactor.v1.ListProblemsResponse.revocations:type_name -> lkactor.v1.Event
+	69,  // 41: lkactor.v1.ListProblemsResponse.failed_jobs:type_name -> lkactor.v1.Event
+	70,  // 42: lkactor.v1.RefusingLease.session:type_name -> lkactor.v1.SessionInfo
+	58,  // 43: lkactor.v1.RefusingLease.held_for:type_name -> google.protobuf.Duration
+	58,  // 44: lkactor.v1.RefusingLease.refused_ago:type_name -> google.protobuf.Duration
+	53,  // 45: lkactor.v1.GetStatsResponse.totals:type_name -> lkactor.v1.GetStatsResponse.Totals
+	54,  // 46: lkactor.v1.GetStatsResponse.samples:type_name -> lkactor.v1.GetStatsResponse.Sample
+	58,  // 47: lkactor.v1.GetStatsResponse.sample_period:type_name -> google.protobuf.Duration
+	55,  // 48: lkactor.v1.GetStatsResponse.blockers:type_name -> lkactor.v1.GetStatsResponse.Blocker
+	55,  // 49: lkactor.v1.GetStatsResponse.roots:type_name -> lkactor.v1.GetStatsResponse.Blocker
+	56,  // 50: lkactor.v1.GetUserResponse.roles:type_name -> lkactor.v1.GetUserResponse.RolesEntry
+	58,  // 51: lkactor.v1.GetUserResponse.max_ttl:type_name -> google.protobuf.Duration
+	69,  // 52: lkactor.v1.WatchResponse.events:type_name -> lkactor.v1.Event
+	47,  // 53: lkactor.v1.BatchRequest.requests:type_name -> lkactor.v1.Request
+	57,  // 54: lkactor.v1.BatchResponse.items:type_name -> lkactor.v1.BatchResponse.Item
+	1,   // 55: lkactor.v1.Request.open_session:type_name -> lkactor.v1.OpenSessionRequest
+	3,   // 56: lkactor.v1.Request.keep_alive:type_name -> lkactor.v1.KeepAliveRequest
+	5,   // 57: lkactor.v1.Request.close_session:type_name -> lkactor.v1.CloseSessionRequest
+	7,   // 58: lkactor.v1.Request.acquire:type_name -> lkactor.v1.AcquireRequest
+	10,  // 59: lkactor.v1.Request.cancel_acquire:type_name -> lkactor.v1.CancelAcquireRequest
+	12,  // 60: lkactor.v1.Request.renew:type_name -> lkactor.v1.RenewRequest
+	14,  // 61: lkactor.v1.Request.release:type_name -> lkactor.v1.ReleaseRequest
+	18,  // 62: lkactor.v1.Request.write:type_name -> lkactor.v1.WriteRequest
+	20,  // 63: lkactor.v1.Request.delete:type_name -> lkactor.v1.DeleteRequest
+	71,  // 64: lkactor.v1.Request.revoke:type_name -> lkactor.v1.RevokeRequest
+	72,  // 65: lkactor.v1.Request.revoke_session:type_name -> lkactor.v1.RevokeSessionRequest
+	22,  // 66: lkactor.v1.Request.read:type_name -> lkactor.v1.ReadRequest
+	24,  // 67: lkactor.v1.Request.get_lock:type_name -> lkactor.v1.GetLockRequest
+	26,  // 68: lkactor.v1.Request.get_session:type_name -> lkactor.v1.GetSessionRequest
+	28,  // 69: lkactor.v1.Request.list_locks:type_name -> lkactor.v1.ListLocksRequest
+	30,  // 70: lkactor.v1.Request.list_sessions:type_name -> lkactor.v1.ListSessionsRequest
+	32,  // 71: lkactor.v1.Request.get_wait_chain:type_name -> lkactor.v1.GetWaitChainRequest
+	34,  // 72: lkactor.v1.Request.list_events:type_name -> lkactor.v1.ListEventsRequest
+	36,  // 73: lkactor.v1.Request.list_problems:type_name -> lkactor.v1.ListProblemsRequest
+	39,  // 74: lkactor.v1.Request.get_stats:type_name -> lkactor.v1.GetStatsRequest
+	16,  // 75: lkactor.v1.Request.mark_done:type_name -> lkactor.v1.MarkDoneRequest
+	73,  // 76: lkactor.v1.Request.resize:type_name -> lkactor.v1.ResizeRequest
+	74,  // 77: lkactor.v1.Response.error:type_name -> lkactor.v1.Error
+	2,   // 78: lkactor.v1.Response.open_session:type_name -> lkactor.v1.OpenSessionResponse
+	4,   // 79: lkactor.v1.Response.keep_alive:type_name -> lkactor.v1.KeepAliveResponse
+	6,   // 80: lkactor.v1.Response.close_session:type_name -> lkactor.v1.CloseSessionResponse
+	9,   // 81: lkactor.v1.Response.acquire:type_name -> lkactor.v1.AcquireResponse
+	11,  // 82: lkactor.v1.Response.cancel_acquire:type_name -> lkactor.v1.CancelAcquireResponse
+	13,  // 83: lkactor.v1.Response.renew:type_name -> lkactor.v1.RenewResponse
+	15,  // 84: lkactor.v1.Response.release:type_name -> lkactor.v1.ReleaseResponse
+	19,  // 85: lkactor.v1.Response.write:type_name -> lkactor.v1.WriteResponse
+	21,  // 86: lkactor.v1.Response.delete:type_name -> lkactor.v1.DeleteResponse
+	75,  // 87: lkactor.v1.Response.revoke:type_name -> lkactor.v1.RevokeResponse
+	76,  // 88: lkactor.v1.Response.revoke_session:type_name -> lkactor.v1.RevokeSessionResponse
+	23,  // 89: lkactor.v1.Response.read:type_name -> lkactor.v1.ReadResponse
+	25,  // 90: lkactor.v1.Response.get_lock:type_name -> lkactor.v1.GetLockResponse
+	27,  // 91: lkactor.v1.Response.get_session:type_name -> lkactor.v1.GetSessionResponse
+	29,  // 92: lkactor.v1.Response.list_locks:type_name -> lkactor.v1.ListLocksResponse
+	31,  // 93: lkactor.v1.Response.list_sessions:type_name -> lkactor.v1.ListSessionsResponse
+	33,  // 94: lkactor.v1.Response.get_wait_chain:type_name -> lkactor.v1.GetWaitChainResponse
+	35,  // 95: lkactor.v1.Response.list_events:type_name -> lkactor.v1.ListEventsResponse
+	37,  // 96: lkactor.v1.Response.list_problems:type_name -> lkactor.v1.ListProblemsResponse
+	40,  // 97: lkactor.v1.Response.get_stats:type_name -> lkactor.v1.GetStatsResponse
+	17,  // 98: lkactor.v1.Response.mark_done:type_name -> lkactor.v1.MarkDoneResponse
+	77,  // 99: lkactor.v1.Response.resize:type_name -> lkactor.v1.ResizeResponse
+	78,  // 100: lkactor.v1.GetSessionResponse.Blocked.waiter:type_name -> lkactor.v1.Waiter
+	70,  // 101: lkactor.v1.GetSessionResponse.Blocked.holder:type_name -> lkactor.v1.SessionInfo
+	78,  // 102: lkactor.v1.GetWaitChainResponse.Link.waiter:type_name -> lkactor.v1.Waiter
+	66,  // 103: lkactor.v1.GetWaitChainResponse.Link.lock:type_name -> lkactor.v1.Lock
+	66,  // 104: lkactor.v1.GetWaitChainResponse.Root.lock:type_name -> lkactor.v1.Lock
+	63,  // 105: lkactor.v1.GetWaitChainResponse.Root.holder:type_name -> lkactor.v1.Holder
+	58,  // 106: lkactor.v1.GetStatsResponse.Totals.longest_wait:type_name -> google.protobuf.Duration
+	58,  // 107: lkactor.v1.GetStatsResponse.Sample.mean_wait:type_name -> google.protobuf.Duration
+	58,  // 108: lkactor.v1.GetStatsResponse.Sample.max_wait:type_name -> google.protobuf.Duration
+	63,  // 109: lkactor.v1.GetStatsResponse.Blocker.holder:type_name -> lkactor.v1.Holder
+	58,  // 110: lkactor.v1.GetStatsResponse.Blocker.longest_wait:type_name -> google.protobuf.Duration
+	70,  // 111: lkactor.v1.GetStatsResponse.Blocker.chain_start:type_name -> lkactor.v1.SessionInfo
+	64,  // 112: lkactor.v1.GetStatsResponse.Blocker.min_hold:type_name -> lkactor.v1.MinHold
+	58,  // 113: lkactor.v1.GetStatsResponse.Blocker.longest_wait_behind:type_name -> google.protobuf.Duration
+	48,  // 114: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
+	1,   // 115: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
+	3,   // 116: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
+	5,   // 117: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
+	7,   // 118: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
+	10,  // 119: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
+	12,  // 120: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
+	14,  // 121: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
+	16,  // 122: lkactor.v1.LockService.MarkDone:input_type -> lkactor.v1.MarkDoneRequest
+	18,  // 123: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
+	20,  // 124: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
+	22,  // 125: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
+	24,  // 126: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
+	26,  // 127: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
+	28,  // 128: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
+	30,  // 129: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
+	32,  // 130: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
+	34,  // 131: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
+	36,  // 132: lkactor.v1.LockService.ListProblems:input_type -> lkactor.v1.ListProblemsRequest
+	39,  // 133: lkactor.v1.LockService.GetStats:input_type -> lkactor.v1.GetStatsRequest
+	41,  // 134: lkactor.v1.LockService.GetUser:input_type -> lkactor.v1.GetUserRequest
+	43,  // 135: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
+	45,  // 136: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
+	2,   // 137: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
+	4,   // 138: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
+	6,   // 139: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
+	9,   // 140: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
+	11,  // 141: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
+	13,  // 142: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
+	15,  // 143: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
+	17,  // 144: lkactor.v1.LockService.MarkDone:output_type -> lkactor.v1.MarkDoneResponse
+	19,  // 145: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
+	21,  // 146: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
+	23,  // 147: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
+	25,  // 148: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
+	27,  // 149: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
+	29,  // 150: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
+	31,  // 151: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
+	33,  // 152: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
+	35,  // 153: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
+	37,  // 154: lkactor.v1.LockService.ListProblems:output_type -> lkactor.v1.ListProblemsResponse
+	40,  // 155: lkactor.v1.LockService.GetStats:output_type -> lkactor.v1.GetStatsResponse
+	42,  // 156: lkactor.v1.LockService.GetUser:output_type -> lkactor.v1.GetUserResponse
+	44,  // 157: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
+	46,  // 158: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
+	137, // [137:159] is the sub-list for method output_type
+	115, // [115:137] is the sub-list for method input_type
+	115, // [115:115] is the sub-list for extension type_name
+	115, // [115:115] is the sub-list for extension extendee
+	0,   // [0:115] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_lock_proto_init() }
@@ -5095,14 +5248,14 @@ func file_lkactor_v1_lock_proto_init() {
 		(*Response_MarkDone)(nil),
 		(*Response_Resize)(nil),
 	}
-	file_lkactor_v1_lock_proto_msgTypes[53].OneofWrappers = []any{}
+	file_lkactor_v1_lock_proto_msgTypes[54].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lkactor_v1_lock_proto_rawDesc), len(file_lkactor_v1_lock_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   56,
+			NumMessages:   57,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -25,6 +25,16 @@ const (
 // and only let the service explain a wait.
 const MetadataParents = "lkactor.parents"
 
+// maxParents limits the work that one session's [MetadataParents] can cause.
+const maxParents = 32
+
+// Parents returns the innermost 32 IDs under [MetadataParents] in a session's metadata. Any client
+// can name any ID, so the caller must ignore the sessions of other users.
+func Parents(metadata map[string]string) []string {
+	ids := strings.Fields(metadata[MetadataParents])
+	return ids[max(0, len(ids)-maxParents):]
+}
+
 // SessionsVariable is the environment variable in which "lkactor run" and "lkactor acquire" list
 // their session IDs for child processes, separated by spaces. The Go client reads it once, when it
 // is created.

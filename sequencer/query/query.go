@@ -22,10 +22,6 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
-// maxChainLinks is the maximum length of a wait chain, which leads from a waiting session to the
-// holders of its lock, then to the holders of the locks that those await, and so on.
-const maxChainLinks = 100
-
 // Answer answers a valid query about the state, as the user may see it. Remaining times are
 // measured from the instant at, by which no deadline may be due; see
 // [machine.Machine.NextDeadline]. The cost is the work beyond building the response, in equivalent
@@ -54,7 +50,7 @@ func (v *view) query(req *pb.Request) *pb.Response {
 	case *pb.Request_ListLocks:
 		return v.listLocks(op.ListLocks)
 	case *pb.Request_ListSessions:
-		return v.listSessions(op.ListSessions)
+		return v.searchSessions(op.ListSessions)
 	case *pb.Request_GetWaitChain:
 		return v.getWaitChain(op.GetWaitChain)
 	case *pb.Request_GetStats:
@@ -118,8 +114,13 @@ func (v *view) blockedBy(root machine.SessionInfo) (blocked []*pb.GetSessionResp
 	var page wire.Page[*pb.GetSessionResponse_Blocked]
 	// A session waits for only one lock, so visiting each lock once lists each session once.
 	seen := make(map[string]bool)
+	examined := make(map[*lease.ClientInfo]bool) // several nested jobs can lead to one parent
 	for pending := []machine.SessionInfo{root}; len(pending) > 0; pending = pending[1:] {
 		holder := pending[0]
+		if examined[holder.Client] {
+			continue
+		}
+		examined[holder.Client] = true
 		if holder.Leases > 0 && page.Full() {
 			return page.Items, true
 		}
@@ -149,6 +150,7 @@ func (v *view) blockedBy(root machine.SessionInfo) (blocked []*pb.GetSessionResp
 					Holder: wire.Session(holder.Client),
 				})
 				pending = append(pending, v.state.SessionOf(w.Client))
+				pending = append(pending, v.parentsOf(w.Client)...)
 			}
 		}
 		// GetSession examines the leases of root in any case.
@@ -200,7 +202,7 @@ func (v *view) listLocks(req *pb.ListLocksRequest) *pb.Response {
 func (v *view) lockMatches(req *pb.ListLocksRequest, name string) bool {
 	l := v.state.Lock(name)
 	inState := (!req.GetContended() || l.Waiters > 0) && (!req.GetStored() || l.Values > 0)
-	if !inState || !strings.Contains(name, req.GetContains()) {
+	if !inState || !v.nameContains(name, req.GetContains()) {
 		v.cost += wire.ExaminedItemBytes
 		return false
 	}
@@ -210,7 +212,7 @@ func (v *view) lockMatches(req *pb.ListLocksRequest, name string) bool {
 
 	d := v.describe(l, lockactor.Describe{MaxHolders: wire.MaxPageItems, MaxWaiters: wire.MaxPageItems})
 	v.cost += (len(d.Holders) + len(d.Waiters)) * wire.ExaminedItemBytes
-	onHost := func(e lease.Entry) bool { return e.Client.Metadata[pb.MetadataHost] == req.Host }
+	onHost := func(e lease.Entry) bool { return isOnHost(e.Client, req.Host) }
 	if d.MinHold != nil && onHost(*d.MinHold) {
 		return true
 	}
@@ -260,10 +262,10 @@ func (v *view) listSessions(req *pb.ListSessionsRequest) *pb.Response {
 
 // sessionMatches reports whether a session passes the filters of req.
 func (v *view) sessionMatches(req *pb.ListSessionsRequest, c machine.SessionInfo) bool {
-	if !strings.Contains(c.Client.Name, req.GetContains()) {
+	if !v.nameContains(c.Client.Name, req.GetContains()) {
 		return false
 	}
-	if req.GetHost() != "" && c.Client.Metadata[pb.MetadataHost] != req.Host {
+	if req.GetHost() != "" && !isOnHost(c.Client, req.Host) {
 		return false
 	}
 	return req.GetState() == pb.ListSessionsRequest_STATE_UNSPECIFIED || req.State == v.sessionState(c)
@@ -281,45 +283,4 @@ func (v *view) sessionState(c machine.SessionInfo) pb.ListSessionsRequest_State 
 		return pb.ListSessionsRequest_STATE_HOLDING
 	}
 	return pb.ListSessionsRequest_STATE_IDLE
-}
-
-func (v *view) getWaitChain(req *pb.GetWaitChainRequest) *pb.Response {
-	start, err := v.visibleSession(req.SessionId)
-	if err != nil {
-		return err.Response()
-	}
-	v.origins = []string{start.Waiting}
-	resp := &pb.GetWaitChainResponse{Revision: v.revision()}
-	page := wire.Page[*pb.GetWaitChainResponse_Link]{MaxItems: maxChainLinks}
-	seen := make(map[string]bool)
-	for queue := []string{req.SessionId}; len(queue) > 0; queue = queue[1:] {
-		c, _ := v.state.Session(queue[0]) // a holder is open
-		if seen[c.Client.ID] || c.Waiting == "" {
-			continue
-		}
-		seen[c.Client.ID] = true
-		if page.Full() {
-			resp.Truncated = true
-			resp.ContinuesAt = append(resp.ContinuesAt, queue[0])
-			continue
-		}
-		if !v.sees(c.Waiting) {
-			waiter := &pb.Waiter{Session: wire.Session(c.Client)}
-			page.Add(&pb.GetWaitChainResponse_Link{Waiter: waiter, Lock: &pb.Lock{Name: access.Redacted}})
-			continue
-		}
-
-		l := v.state.Lock(c.Waiting)
-		query := lockactor.Describe{MaxHolders: wire.MaxSummaryItems, MaxWaiters: wire.MaxSummaryItems, Waiter: c.Client}
-		lock, d := v.tracedLock(l, query)
-		page.Add(&pb.GetWaitChainResponse_Link{Waiter: v.waiter(d.Request, d.Position), Lock: lock})
-		resp.Truncated = resp.Truncated || l.Holders > wire.MaxSummaryItems
-		for _, h := range lock.Holders {
-			if !h.Circular {
-				queue = append(queue, h.Session.Id)
-			}
-		}
-	}
-	resp.Links = page.Items
-	return &pb.Response{Result: &pb.Response_GetWaitChain{GetWaitChain: resp}}
 }

@@ -42,10 +42,15 @@ func (v *view) visibleLeases(c machine.SessionInfo) []lease.Entry {
 	return slices.DeleteFunc(v.leasesOf(c), func(l lease.Entry) bool { return !v.sees(l.Lock) })
 }
 
+// awaitsHiddenLock reports whether c is waiting for a lock that the view's user may not see.
+func (v *view) awaitsHiddenLock(c machine.SessionInfo) bool {
+	return c.Waiting != "" && !v.sees(c.Waiting)
+}
+
 // waitingFor returns the name of the lock that c is waiting for, if any. The name is redacted if
 // the view's user may not see the lock.
 func (v *view) waitingFor(c machine.SessionInfo) string {
-	if c.Waiting != "" && !v.sees(c.Waiting) {
+	if v.awaitsHiddenLock(c) {
 		return access.Redacted
 	}
 	return c.Waiting

@@ -15,12 +15,12 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// This file finds the root blockers for GetStats: the sessions, minimum holds and paused pools that
-// hold others up without waiting themselves. They are ranked by the longest wait behind them,
-// directly or through other sessions. The sequencer serves nothing else in the meantime, so the
-// survey examines a bounded part of the state, beginning with the oldest waits.
+// This file finds the root blockers: the sessions, minimum holds and paused pools that hold others
+// up without waiting themselves. A session counts as waiting if one of its nested jobs is. GetStats
+// surveys all contended locks, and GetWaitChain those on which one session depends. The sequencer
+// serves nothing else in the meantime, so a survey examines a bounded part of the state.
 
-// maxSurveyed limits the locks and holders that GetStats examines, and so the time for which it
+// maxSurveyed limits the locks and holders that a survey examines, and so the time for which it
 // delays other requests.
 const maxSurveyed = wire.MaxPageBytes / wire.ExaminedItemBytes
 
@@ -32,11 +32,7 @@ const maxOldestRequests = 256
 
 func (v *view) getStats() *pb.Response {
 	resp := new(pb.GetStatsResponse)
-	s := survey{
-		view:     v,
-		queues:   make(map[string]*queue),
-		byClient: make(map[*lease.ClientInfo]*blocker),
-	}
+	s := v.newSurvey()
 
 	oldest, since := v.state.OldestWaits(maxOldestRequests)
 	v.origins = v.surveyOrigins(oldest)
@@ -61,7 +57,11 @@ func (v *view) getStats() *pb.Response {
 
 	v.cost += s.examined * wire.ExaminedItemBytes
 	s.propagate()
-	resp.Roots = s.rankRoots()
+	roots := s.rankRoots()
+	resp.RootCount = uint32(len(roots))
+	for _, h := range worstRoots(roots) {
+		resp.Roots = append(resp.Roots, s.root(h))
+	}
 	resp.Truncated = s.truncated
 	return &pb.Response{Result: &pb.Response_GetStats{GetStats: resp}}
 }
@@ -95,6 +95,10 @@ type survey struct {
 	truncated    bool
 }
 
+func (v *view) newSurvey() *survey {
+	return &survey{view: v, queues: make(map[string]*queue), byClient: make(map[*lease.ClientInfo]*blocker)}
+}
+
 // A backlog describes the sessions that wait behind a lock or a blocker, directly or through other
 // sessions.
 type backlog struct {
@@ -120,6 +124,13 @@ type queue struct {
 	behind   backlog
 	holds    []hold
 	upstream []*queue // those whose holders wait here
+	visiting bool     // the survey is still following its holders
+}
+
+// A wait is a request that holds a session up: its own, or that of a nested job.
+type wait struct {
+	waiter machine.SessionInfo
+	queue  *queue
 }
 
 // A hold is a lease, minimum hold or pause on a contended lock.
@@ -127,11 +138,16 @@ type hold struct {
 	blocker *blocker
 	queue   *queue
 	lease   *lease.Entry // empty for a pause
-	next    *queue       // where the holder waits, or nil if it is a root or the survey stopped there
+	next    []wait       // what the holder waits for, as far as the survey has followed it
+	cycle   bool         // another wait of the holder leads back to queue, which makes this hold a root
 }
 
-// preference is 0 for the blocker's oldest hold, and 1 for its others.
+// preference is 0 for the blocker's oldest hold, and 1 for its others. It is 2 on a cycle, because
+// another holder of a semaphore may still free a slot.
 func (h hold) preference() int {
+	if h.cycle {
+		return 2
+	}
 	if h.queue == h.blocker.oldest.queue {
 		return 0
 	}
@@ -140,25 +156,29 @@ func (h hold) preference() int {
 
 // A blocker is a session, a minimum hold or a pause.
 type blocker struct {
-	client  machine.SessionInfo // zero unless it is a session
-	minHold *lease.Entry        // nil unless it is a minimum hold
-	root    bool                // it is not waiting for a lock that the user may see
-	waiters int                 // direct waiters only
-	since   lease.Instant       // when the earliest direct waiter began to wait
+	client  machine.SessionInfo   // zero unless it is a session
+	minHold *lease.Entry          // nil unless it is a minimum hold
+	root    bool                  // it is not waiting for a lock that the user may see
+	hidden  bool                  // it is waiting for a lock that the user may not see
+	waits   []machine.SessionInfo // the result of waitsOf, without the hidden ones
+	waiters int                   // direct waiters only
+	since   lease.Instant         // when the earliest direct waiter began to wait
 	behind  backlog
 	oldest  hold // the hold with the longest wait behind it
 }
 
+func (b *blocker) isPause() bool { return b.client.Client == nil && b.minHold == nil }
+
 // visit credits the holders of a contended lock with its waiters, and visits the locks for which
 // those holders wait. It returns nil if the survey has reached maxSurveyed.
 //
-// The recursion terminates. Deadlocks are broken immediately, so every remaining cycle passes
-// through a circular holder, which visit skips (N11).
+// Deadlocks are broken immediately, so every remaining cycle passes through a circular holder,
+// which visit skips (N11), or through a nested job, in which case follow ends the recursion.
 func (s *survey) visit(lock string) *queue {
 	if q := s.queues[lock]; q != nil {
 		return q
 	}
-	if s.examined >= maxSurveyed {
+	if s.examined >= maxSurveyed || s.searchedTooMuch() {
 		s.truncated = true
 		return nil
 	}
@@ -168,6 +188,8 @@ func (s *survey) visit(lock string) *queue {
 	s.examined += 1 + len(d.Holders)
 	head := &d.Waiters[0]
 	q := &queue{lock: l, behind: backlog{since: head.Since, chainLength: 1, chainStart: head.Client}}
+	s.queues[lock] = q
+	q.visiting = true
 	switch {
 	case l.Size.Pauses(&head.Options):
 		// The queue would not move if every holder left, so none of them is a blocker.
@@ -184,7 +206,7 @@ func (s *survey) visit(lock string) *queue {
 	default:
 		s.visitHolders(q, d.Holders)
 	}
-	s.queues[lock] = q
+	q.visiting = false
 	s.order = append(s.order, q)
 	return q
 }
@@ -204,11 +226,33 @@ func (s *survey) visitHolders(q *queue, holders []lease.Entry) {
 	for _, holder := range holders {
 		b := s.blockerOf(holder.Client)
 		h := b.credit(q, &holder)
-		if !b.root {
-			h.next = s.visit(b.client.Waiting)
-		}
+		h.next, h.cycle = s.follow(b)
 		q.holds = append(q.holds, h)
 	}
+}
+
+// follow visits the queues in which b and its nested jobs wait. It leaves out those that lead back
+// to a queue that is being visited, and reports whether there are any.
+func (s *survey) follow(b *blocker) (next []wait, cycle bool) {
+	for _, w := range b.waits {
+		if w.Client != b.client.Client {
+			if s.examined >= maxSurveyed {
+				s.truncated = true
+				break
+			}
+			s.examined++
+			if s.queues[w.Waiting] == nil {
+				s.origins = append(s.origins, w.Waiting)
+			}
+		}
+		q := s.visit(w.Waiting)
+		if q != nil && q.visiting {
+			cycle = true
+		} else if q != nil {
+			next = append(next, wait{waiter: w, queue: q})
+		}
+	}
+	return next, cycle
 }
 
 // describeWithoutCircular returns the first waiter of a lock, and up to limit of the holders that
@@ -229,7 +273,10 @@ func (s *survey) blockerOf(holder *lease.ClientInfo) *blocker {
 	if b == nil {
 		b = newBlocker()
 		b.client = s.state.SessionOf(holder)
-		b.root = b.client.Waiting == "" || !s.sees(b.client.Waiting)
+		waits := s.waitsOf(b.client)
+		b.hidden = slices.ContainsFunc(waits, s.awaitsHiddenLock)
+		b.waits = slices.DeleteFunc(waits, s.awaitsHiddenLock)
+		b.root = len(b.waits) == 0
 		s.byClient[holder] = b
 	}
 	return b
@@ -254,24 +301,24 @@ func (s *survey) propagate() {
 				b.oldest = h
 			}
 			b.behind.merge(q.behind)
-			if h.next != nil {
+			for _, w := range h.next {
 				extended := q.behind
 				extended.chainLength++
-				h.next.behind.merge(extended)
-				h.next.upstream = append(h.next.upstream, q)
+				w.queue.behind.merge(extended)
+				w.queue.upstream = append(w.queue.upstream, q)
 			}
 		}
 	}
 }
 
-// rankRoots describes the root blockers with the longest waits behind them. It lists each lock and
-// each blocker once, with its oldest hold if that lock is not listed yet. Of holders that compare
+// rankRoots returns the root blockers, ordered by the longest wait behind them. It lists each lock
+// and each blocker once, with its oldest hold if that lock is not listed yet. Of holders that compare
 // equal, it lists the one that has held the lock the longest.
-func (s *survey) rankRoots() (out []*pb.GetStatsResponse_Blocker) {
+func (s *survey) rankRoots() (out []hold) {
 	var holds []hold
 	for _, q := range s.order {
 		for _, h := range q.holds {
-			if h.blocker.root {
+			if h.blocker.root || h.cycle {
 				holds = append(holds, h)
 			}
 		}
@@ -288,16 +335,44 @@ func (s *survey) rankRoots() (out []*pb.GetStatsResponse_Blocker) {
 	described := make(map[*blocker]bool)
 	listed := make(map[*queue]bool)
 	for _, h := range holds {
-		if len(out) == wire.MaxSummaryItems {
-			break
-		}
 		if !listed[h.queue] && !described[h.blocker] {
 			described[h.blocker] = true
 			listed[h.queue] = true
-			out = append(out, s.root(h))
+			out = append(out, h)
 		}
 	}
 	return out
+}
+
+// worstRoots chooses the ranked roots to report, and keeps their order. Half are those with the
+// longest waits, so that busy locks cannot hide a hung job. The rest block the most sessions.
+func worstRoots(ranked []hold) []hold {
+	if len(ranked) <= wire.MaxSummaryItems {
+		return ranked
+	}
+	const oldest = wire.MaxSummaryItems / 2
+	others := slices.Clone(ranked[oldest:])
+
+	// Many roots can share the queues behind them. Once counting those has cost as much as a
+	// survey, the length of a root's own queue must do.
+	blocked := make(map[*queue]int)
+	steps := 0
+	for _, h := range others {
+		q := h.queue
+		blocked[q] = q.lock.Waiters
+		if len(q.upstream) > 0 && steps < maxSurveyed {
+			counted := make(map[*queue]bool)
+			blocked[q] = q.countWaiters(counted)
+			for behind := range counted {
+				steps += len(behind.upstream)
+			}
+		}
+	}
+	slices.SortStableFunc(others, func(a, b hold) int { return blocked[b.queue] - blocked[a.queue] })
+	chosen := slices.Concat(ranked[:oldest], others[:wire.MaxSummaryItems-oldest])
+	return slices.DeleteFunc(ranked, func(h hold) bool {
+		return !slices.ContainsFunc(chosen, func(c hold) bool { return c.queue == h.queue })
+	})
 }
 
 // root describes a root blocker by one of its holds.
@@ -314,10 +389,13 @@ func (s *survey) root(h hold) *pb.GetStatsResponse_Blocker {
 		ChainLength:       uint32(b.behind.chainLength),
 		ChainStart:        wire.Session(b.behind.chainStart),
 		Size:              wire.Size(h.queue.lock.Size),
+		Cycle:             h.cycle,
 	}
 	if b.client.Client != nil {
 		out.Holder = s.Holder(h.lease)
-		out.WaitingFor = s.waitingFor(b.client)
+	}
+	if b.root && b.hidden {
+		out.WaitingFor = access.Redacted
 	}
 	return out
 }

@@ -1,6 +1,7 @@
 package query
 
 import (
+	"maps"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -30,8 +31,10 @@ type view struct {
 	user  *access.User // determines what the response omits
 	cost  int          // the work so far beyond building the response, in bytes
 
-	origins  []string          // the locks from which the query follows waits
-	circular deadlock.Circular // nil until it is needed; see circularHolders
+	// The graph knows nothing of nested jobs, so the lock of each such job is a further origin.
+	origins    []string          // the locks from which the query follows waits, until they are searched
+	circular   deadlock.Circular // nil until it is needed; see circularHolders
+	extraEdges int               // examined by the searches after the first
 }
 
 // describe asks a lock for its holders and waiters, and adds the cost.
@@ -61,18 +64,47 @@ func mayHaveCircular(l machine.LockInfo, d *lockactor.Description) bool {
 	return l.Size.Limit(d.Waiters[0].Limit) != 1
 }
 
-// circularHolders returns the circular holders of a lock, which must be reachable from v.origins.
-// The first call that needs them searches the wait-for graph, and adds the cost.
+// circularHolders returns the circular holders of a lock, which must be reachable from an origin.
+// It searches the wait-for graph from the new origins if necessary, and adds the cost.
 func (v *view) circularHolders(l machine.LockInfo, d *lockactor.Description) map[*lease.ClientInfo]bool {
 	if !mayHaveCircular(l, d) {
 		return nil
 	}
-	if v.circular == nil {
-		var edges int
-		v.circular, edges = v.state.Circular(v.origins)
+	if len(v.origins) > 0 {
+		found, edges := v.state.Circular(v.origins)
+		v.origins = nil
 		v.cost += edges * edgeBytes
+		if v.circular == nil {
+			v.circular = make(deadlock.Circular)
+		} else {
+			v.extraEdges += edges
+		}
+		maps.Copy(v.circular, found)
 	}
 	return v.circular[l.Name]
+}
+
+// searchedTooMuch reports whether repeated searches of the graph have cost as much as a full page.
+func (v *view) searchedTooMuch() bool { return v.extraEdges*edgeBytes >= wire.MaxPageBytes }
+
+// waitsOf returns the sessions whose queued requests hold c up: c itself if it is waiting, and then
+// its first waiting nested jobs.
+func (v *view) waitsOf(c machine.SessionInfo) []machine.SessionInfo {
+	nested := v.state.NestedWaiters(c.Client, wire.MaxSummaryItems)
+	if c.Waiting == "" {
+		return nested
+	}
+	return append([]machine.SessionInfo{c}, nested...)
+}
+
+// parentsOf returns the open sessions in which a job is nested.
+func (v *view) parentsOf(job *lease.ClientInfo) (parents []machine.SessionInfo) {
+	for _, id := range pb.Parents(job.Metadata) {
+		if c, ok := v.state.Session(id); ok && c.Client.User == job.User {
+			parents = append(parents, c)
+		}
+	}
+	return parents
 }
 
 // describeBlockers is like describe, but if not all holders fit, it leaves out circular ones first.

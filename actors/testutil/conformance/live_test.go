@@ -127,7 +127,8 @@ func allPages(cmd *pb.Command, apply func(*pb.Command) *pb.Response) *pb.Respons
 }
 
 // checkResponse compares the response to cmd with the model's, which is want. The model omits error
-// messages, cycles and revisions, so those are taken from got. Cycles are validated separately.
+// messages, cycles, root blockers and revisions, so those are taken from got. Cycles are validated
+// separately.
 func checkResponse(model *reference.Live, cmd *pb.Command, want *pb.Response, got outcome) error {
 	want = proto.CloneOf(want)
 	if e := want.GetError(); e != nil {
@@ -137,6 +138,13 @@ func checkResponse(model *reference.Live, cmd *pb.Command, want *pb.Response, go
 		acquire.Cycle = got.response.GetAcquire().GetCycle()
 		if err := model.CheckCycle(cmd.GetRequest().GetAcquire().SessionId, acquire.Cycle); err != nil {
 			return fmt.Errorf("response %v: %w", got.response, err)
+		}
+	}
+	if chain := want.GetGetWaitChain(); chain != nil {
+		chain.Roots = got.response.GetGetWaitChain().GetRoots()
+		chain.RootCount = got.response.GetGetWaitChain().GetRootCount()
+		if (len(chain.Roots) > 0) != (len(chain.Links) > 0) {
+			return fmt.Errorf("response %v: want a root blocker exactly if the session is waiting", got.response)
 		}
 	}
 	// Range visits only the field that is set, which is the result.

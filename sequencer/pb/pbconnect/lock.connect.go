@@ -118,7 +118,8 @@ type LockServiceClient interface {
 	// With the filter "stored", it returns the locks that have stored values instead.
 	ListLocks(context.Context, *pb.ListLocksRequest) (*pb.ListLocksResponse, error)
 	// ListSessions returns the open sessions, ordered by name and then by age. A user without a role
-	// on the empty prefix gets only their own.
+	// on the empty prefix gets only their own. With the filter "contains", "host" or "state", those are
+	// followed by the sessions of other users that hold or await one of the user's locks.
 	ListSessions(context.Context, *pb.ListSessionsRequest) (*pb.ListSessionsResponse, error)
 	// GetWaitChain returns what a session is waiting for, directly or through other sessions.
 	GetWaitChain(context.Context, *pb.GetWaitChainRequest) (*pb.GetWaitChainResponse, error)
@@ -534,7 +535,8 @@ type LockServiceHandler interface {
 	// With the filter "stored", it returns the locks that have stored values instead.
 	ListLocks(context.Context, *pb.ListLocksRequest) (*pb.ListLocksResponse, error)
 	// ListSessions returns the open sessions, ordered by name and then by age. A user without a role
-	// on the empty prefix gets only their own.
+	// on the empty prefix gets only their own. With the filter "contains", "host" or "state", those are
+	// followed by the sessions of other users that hold or await one of the user's locks.
 	ListSessions(context.Context, *pb.ListSessionsRequest) (*pb.ListSessionsResponse, error)
 	// GetWaitChain returns what a session is waiting for, directly or through other sessions.
 	GetWaitChain(context.Context, *pb.GetWaitChainRequest) (*pb.GetWaitChainResponse, error)

@@ -95,7 +95,14 @@ func locksByHolder(locks []*pb.Lock) map[string][]*pb.Lock {
 	return held
 }
 
-// queuesBehind returns the given locks, the locks that their waiters hold, and so on, each once.
+// userOf returns the user of a session that is a listed holder of lock.
+func userOf(sessionID string, lock *pb.Lock) string {
+	i := slices.IndexFunc(lock.Holders, func(h *pb.Holder) bool { return h.Session.Id == sessionID })
+	return lock.Holders[i].Session.User
+}
+
+// queuesBehind returns the given locks, the locks that their waiters or the parents of those hold,
+// and so on, each once.
 func queuesBehind(start []*pb.Lock, held map[string][]*pb.Lock) (found []*pb.Lock) {
 	seen := make(map[string]bool)
 	for pending := slices.Clone(start); len(pending) > 0; pending = pending[1:] {
@@ -107,6 +114,11 @@ func queuesBehind(start []*pb.Lock, held map[string][]*pb.Lock) (found []*pb.Loc
 		found = append(found, lock)
 		for _, w := range lock.Waiters {
 			pending = append(pending, held[w.Session.Id]...)
+			for _, parent := range pb.Parents(w.Session.Metadata) {
+				if locks := held[parent]; len(locks) > 0 && userOf(parent, locks[0]) == w.Session.User {
+					pending = append(pending, locks...)
+				}
+			}
 		}
 	}
 	return found

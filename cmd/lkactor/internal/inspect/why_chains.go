@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -17,9 +18,7 @@ import (
 func (t *waitTree) addSessions(ctx context.Context, sessions []*pb.Session) error {
 	if len(sessions) > maxChainLines/2 {
 		// They may not all fit, and the user wants to know about those that wait.
-		others := slices.DeleteFunc(slices.Clone(sessions), isWaiting)
-		sessions = slices.DeleteFunc(slices.Clone(sessions), func(s *pb.Session) bool { return !isWaiting(s) })
-		sessions = append(sessions, others...)
+		sessions = waitingFirst(sessions)
 	}
 	for _, s := range sessions {
 		t.sessions = append(t.sessions, s.Info.Id)
@@ -37,6 +36,9 @@ func (t *waitTree) addSessions(ctx context.Context, sessions []*pb.Session) erro
 			continue
 		}
 		t.line(0, "%s is not waiting (%s)", cli.SessionLabel(s.Info), cli.SessionDetails(s.Info))
+		if err := t.addChain(ctx, s.Info.Id, nil, 1); err != nil { // those of its nested jobs
+			return err
+		}
 		for _, l := range s.Leases {
 			if t.isFull() {
 				t.chainLines++
@@ -65,7 +67,7 @@ func (t *waitTree) addLock(ctx context.Context, lock *pb.Lock, depth int) error 
 		if t.isFull() {
 			break // addBlocked reports the others
 		}
-		t.addWaiter(lock, w, depth)
+		t.addWaiter("", lock, w, depth)
 	}
 	return nil
 }
@@ -102,11 +104,11 @@ func (t *waitTree) addCircular(h *pb.Holder, depth int) {
 		cli.SessionLabel(h.Session))
 }
 
-func (t *waitTree) addWaiter(lock *pb.Lock, w *pb.Waiter, depth int) {
+func (t *waitTree) addWaiter(prefix string, lock *pb.Lock, w *pb.Waiter, depth int) {
 	if !t.isFull() {
 		t.listed[w.Session.Id] = true
 	}
-	t.line(depth, "%s, position %d", describeWait(lock, w), w.Position)
+	t.line(depth, "%s%s, position %d", prefix, describeWait(lock, w), w.Position)
 }
 
 func describeWait(lock *pb.Lock, w *pb.Waiter) string {
@@ -117,18 +119,40 @@ func describeWait(lock *pb.Lock, w *pb.Waiter) string {
 	return fmt.Sprintf("%s has waited %v for %s", cli.SessionLabel(w.Session), cli.Rounded(w.WaitedFor), awaited)
 }
 
-// addChain adds what a session is waiting for, if anything. For chain, see [waitGraph.waitOf].
+// addChain adds what a session and its nested jobs are waiting for, if anything. If chain is not
+// nil, it must list the session as a holder that is not circular.
 func (t *waitTree) addChain(ctx context.Context, sessionID string, chain *pb.GetWaitChainResponse, depth int) error {
-	link, err := t.waitOf(ctx, sessionID, chain)
-	if link == nil {
-		return err
+	if chain == nil || slices.Contains(chain.ContinuesAt, sessionID) {
+		var err error
+		if chain, err = t.chainOf(ctx, sessionID); err != nil {
+			return err
+		}
 	}
-	lock := link.lock
-	if link.waiter.Position == 0 { // redacted
-		t.line(depth, "%s is waiting for a lock outside your prefixes", cli.SessionLabel(link.waiter.Session))
+	for _, link := range chain.GetLinks() {
+		if cmp.Or(link.ParentId, link.Waiter.Session.Id) != sessionID {
+			continue
+		}
+		if err := t.addLink(ctx, link, chain, depth); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// addLink adds one wait of chain, and the holders of its lock unless they are in the text already.
+func (t *waitTree) addLink(
+	ctx context.Context, link *pb.GetWaitChainResponse_Link, chain *pb.GetWaitChainResponse, depth int,
+) error {
+	lock := link.Lock
+	if link.Waiter.Position == 0 { // redacted
+		t.line(depth, "%s is waiting for a lock outside your prefixes", cli.SessionLabel(link.Waiter.Session))
 		return nil
 	}
-	t.addWaiter(lock, link.waiter, depth)
+	var prefix string
+	if link.ParentId != "" {
+		prefix = "its nested job "
+	}
+	t.addWaiter(prefix, lock, link.Waiter, depth)
 	if t.expanded[lock.Name] {
 		return nil
 	}
@@ -138,14 +162,14 @@ func (t *waitTree) addChain(ctx context.Context, sessionID string, chain *pb.Get
 
 	// A shared request that is compatible with the holders is blocked by the exclusive requests
 	// ahead of it in the queue (Q1).
-	if link.waiter.Mode == pb.Mode_MODE_SHARED {
+	if link.Waiter.Mode == pb.Mode_MODE_SHARED {
 		for _, w := range lock.Waiters {
-			if w.Position < link.waiter.Position && w.Mode != pb.Mode_MODE_SHARED {
-				t.addWaiter(lock, w, depth+1)
+			if w.Position < link.Waiter.Position && w.Mode != pb.Mode_MODE_SHARED {
+				t.addWaiter("", lock, w, depth+1)
 			}
 		}
 	}
-	if err := t.addHolders(ctx, lock, link.chain, depth+1); err != nil {
+	if err := t.addHolders(ctx, lock, chain, depth+1); err != nil {
 		return err
 	}
 	if n := int(lock.HolderCount) - len(lock.Holders); n > 0 {

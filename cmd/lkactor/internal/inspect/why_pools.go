@@ -72,14 +72,6 @@ func (t *waitTree) notePaused(lock string) {
 	}
 }
 
-// waitsForPause reports whether a pause would keep w waiting after all the holders of lock had
-// left. That is so if w wants a slot, or is queued behind a request that does, because no request
-// overtakes a paused one (N16).
-func waitsForPause(lock *pb.Lock, w *pb.Waiter) bool {
-	wantsSlotFirst := func(other *pb.Waiter) bool { return other.Limit > 0 && other.Position < w.Position }
-	return cli.IsPause(lock.Size) && (w.Limit > 0 || slices.ContainsFunc(lock.Waiters, wantsSlotFirst))
-}
-
 // pausedRequests returns the paused pools of which s still needs a slot. It leaves out those whose
 // slot s has already taken, and keeps while it waits for its other locks.
 func pausedRequests(s *pb.Session) (pools []string) {

@@ -122,18 +122,3 @@ func TestWhyIgnoresWhatBlocksAYoungerHolder(t *testing.T) {
 	clitest.WantTexts(t, why(t, c, "writer"), "blocked by hung")
 	clitest.WantTexts(t, why(t, c, "younger"), "blocked by healthy")
 }
-
-func TestWhyTriesTheNextHolderAfterAHiddenLock(t *testing.T) {
-	older := &pb.SessionInfo{Id: "older"}
-	younger := &pb.SessionInfo{Id: "younger"}
-	hidden := &pb.GetWaitChainResponse_Link{Waiter: &pb.Waiter{Session: older}, Lock: &pb.Lock{Name: "(redacted)"}}
-	w := &wait{
-		waiter: new(pb.Waiter),
-		lock:   &pb.Lock{Name: "pool", Holders: []*pb.Holder{{Session: older}, {Session: younger, Lease: new(pb.Lease)}}},
-		chain:  &pb.GetWaitChainResponse{Links: []*pb.GetWaitChainResponse_Link{hidden}},
-	}
-	root, err := new(waitGraph).follow(t.Context(), w, make(map[string]bool))
-	if err != nil || root == nil || root.session() != younger {
-		t.Errorf("got the root blocker %v and error %v, want the younger holder", root, err)
-	}
-}
