@@ -237,7 +237,7 @@ func (s *Session) awaitGrant(ctx context.Context, a *acquisition) (_ []*Lease, l
 		}
 	}()
 
-	enclosing := s.enclosingSessions(ctx)
+	enclosing := s.client.enclosingSessions(ctx, s)
 	hasOnWait := slices.ContainsFunc(a.claims, func(c Claim) bool { return c.onWait != nil })
 	noWait := slices.ContainsFunc(a.claims, func(c Claim) bool { return c.noWait })
 	// A caller with enclosing sessions needs the holders at once too, because it may be waiting for

@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 
 	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/request"
 )
 
 // A job that waits for a lock which its own caller holds waits forever. The service sees two
@@ -15,6 +18,13 @@ import (
 // A session encloses a call if the call is part of the work under that session's leases. The client
 // knows such sessions from the call's context, or from the environment if a parent process holds
 // them. When a lock is busy, it checks whether one of them is the holder.
+
+const (
+	// maxParents limits the enclosing sessions that a new session names in its metadata.
+	maxParents = 8
+	// maxMetadataEntries is the service's limit.
+	maxMetadataEntries = 32
+)
 
 // enclosingKey is the context key of the sessions under whose leases the caller works.
 type enclosingKey struct{}
@@ -34,15 +44,39 @@ func withEnclosingSession(ctx context.Context, s *Session) context.Context {
 	return context.WithValue(ctx, enclosingKey{}, sessions)
 }
 
-// enclosingSessions returns the IDs of the other sessions that wait for the caller.
-func (s *Session) enclosingSessions(ctx context.Context) []string {
-	ids := slices.Clip(s.client.parents)
+// enclosingSessions returns the IDs of the sessions that wait for the caller, with the innermost
+// last. It leaves out the caller's own session, which may be nil.
+func (c *Client) enclosingSessions(ctx context.Context, own *Session) []string {
+	ids := slices.Clip(c.parents)
 	for _, other := range sessionsIn(ctx) {
-		if other != s {
+		if other != own {
 			ids = append(ids, other.id)
 		}
 	}
 	return ids
+}
+
+// withParents returns metadata with the innermost of the given sessions as [pb.MetadataParents], as
+// far as the service's limits leave room for them. It modifies neither argument.
+func withParents(metadata map[string]string, ids []string) map[string]string {
+	if len(ids) == 0 || len(metadata) >= maxMetadataEntries {
+		return metadata
+	}
+	room := request.MaxMetadataBytes - len(pb.MetadataParents)
+	for key, value := range metadata {
+		room -= len(key) + len(value)
+	}
+	// The environment can contain anything.
+	ids = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !pb.IsSessionID(id) })
+	for ids = ids[max(0, len(ids)-maxParents):]; len(ids) > 0; ids = ids[1:] {
+		if parents := strings.Join(ids, " "); len(parents) <= room {
+			extended := make(map[string]string, len(metadata)+1)
+			maps.Copy(extended, metadata)
+			extended[pb.MetadataParents] = parents
+			return extended
+		}
+	}
+	return metadata
 }
 
 // enclosingMode returns the mode in which a session of ctx holds lock, or zero if none does.

@@ -21,6 +21,7 @@ from ._keepalive import KeepAliveSender
 from ._lease import CLOSED, Cause
 from ._log import log
 from ._loop import check_can_call, start, wait_in_background
+from ._outcome import Outcome
 from ._request import Request
 from ._session_state import SessionState
 from ._tasks import NOBODY, Caller
@@ -35,10 +36,13 @@ class Lifecycle:
     session, so this one does.
     """
 
-    def __init__(self, state: SessionState, keepalives: KeepAliveSender, watchdog: Watchdog, owner: Caller) -> None:
+    def __init__(
+        self, state: SessionState, keepalives: KeepAliveSender, watchdog: Watchdog, outcome: Outcome, owner: Caller
+    ) -> None:
         self._state = state
         self._keepalives = keepalives
         self._watchdog = watchdog
+        self._outcome = outcome
         self._owner = owner
         self._began = now()
         self._wait_until = -math.inf  # when the job's own timeout passes
@@ -194,10 +198,21 @@ class Lifecycle:
                     await state.transport.call(wait_in_background, call, deadline)
             with suppress(errors.Error):
                 await repeat_releases(state, [r for r in requests if r.succeeded and r.releasing], deadline)
-            result = await state.transport.call(wait_in_background, Call("CloseSession", body), deadline)
+            result = await self._call_close(body, deadline)
             apply_close(requests, result.response)
         except Exception as e:
             log(logging.WARNING, "session %s could not be closed, and will expire: %r", state.id, e)
+
+    async def _call_close(self, body: Message, deadline: float) -> Result:
+        transport = self._state.transport
+        outcome = self._outcome.fields()
+        try:
+            return await transport.call(wait_in_background, Call("CloseSession", body | outcome), deadline)
+        except errors.Error as e:
+            if not outcome or type(e) is not errors.Error:  # an invalid argument has no subclass
+                raise
+        # A member that has not been upgraded rejects the outcome, but the locks must pass on.
+        return await transport.call(wait_in_background, Call("CloseSession", body), deadline)
 
     def _abandon_calls(self, unused: list[Request]) -> list[Call]:
         """Return the calls that end the unused requests of a session that has ended."""

@@ -6,14 +6,22 @@ process holds, the service sees two unrelated sessions and no deadlock, so only 
 A parent is an enclosing "lkactor run" or "lkactor acquire".
 """
 
+import re
+
 from . import _request, errors
 from ._clock import Waiter
 from ._dispatcher import Call
 from ._lock import Lock
 from ._request import Request
-from ._tasks import parent_sessions
+from ._tasks import enclosing_sessions, parent_sessions
 from ._transport import Transport
 from ._wire import Message
+
+PARENTS_KEY = "lkactor.parents"
+MAX_PARENTS = 8
+# The service's limits for the metadata of a session.
+MAX_METADATA_ENTRIES = 32
+MAX_METADATA_BYTES = 4096
 
 NO_UPGRADE = "a shared lease cannot be upgraded"
 UPGRADE_ADVICE = f"{NO_UPGRADE}: release it, acquire the lock exclusively, and read again"
@@ -99,6 +107,18 @@ class NestingCheck:
             return {}
         session: Message = result.response["session"]
         return session
+
+
+def with_parents(metadata: dict[str, str]) -> dict[str, str]:
+    """Add the innermost enclosing sessions, as far as they fit, so that the service can explain a wait."""
+    # The environment can contain anything.
+    ids = [item for item in enclosing_sessions() if re.fullmatch("[0-9a-f-]{1,36}", item)][-MAX_PARENTS:]
+    if not ids or len(metadata) >= MAX_METADATA_ENTRIES:
+        return metadata
+    used = sum(len(f"{key}{value}".encode(errors="replace")) for key, value in metadata.items())
+    while ids and used + len(PARENTS_KEY) + len(" ".join(ids)) > MAX_METADATA_BYTES:
+        del ids[0]
+    return metadata | {PARENTS_KEY: " ".join(ids)} if ids else metadata
 
 
 def blocked_task(request: Request, other: Request) -> str:

@@ -21,7 +21,9 @@ def acquire_error(lock: Lock, response: Message) -> errors.Error:
             return errors.AlreadyDoneError(text, lock.name, lock.once or "")
         case "ENDED":
             return errors.LeaseLostError(f"lock {lock.name!r}: the lease ended before the grant arrived")
-    return errors.Error(f"lock {lock.name!r}: an operator canceled the request")
+    error = errors.Error(f"lock {lock.name!r}: an operator canceled the request")
+    error._revoked = True
+    return error
 
 
 def locked_error(lock: str, response: Message) -> errors.LockedError:

@@ -28,6 +28,7 @@ from .errors import NotRecordedError
 class _OpenBlock:
     """A block or a session, as the code and the tasks inside it see it."""
 
+    session_id: str
     ended: bool = False
     # A loss that an inner block had to raise as CancelledError, which a TaskGroup ignores.
     hidden_loss: Exception | None = None
@@ -111,12 +112,12 @@ def parent_sessions() -> list[str]:
 
 
 @contextmanager
-def enclosing() -> Iterator[None]:
+def enclosing(session_id: str) -> Iterator[None]:
     """Make the jobs in a with block count as nested, even in the tasks that it creates.
 
     If the block ends normally although a cancellation has hidden such a job's loss, raise the loss.
     """
-    block = _OpenBlock()
+    block = _OpenBlock(session_id)
     try:
         # The variable is never reset, because a block can end in another context.
         _enclosing.set((*_open_blocks(), block))
@@ -136,6 +137,11 @@ def _hide_loss(error: Exception) -> None:
     """Leave it to the innermost open block to report a loss."""
     for block in _open_blocks()[-1:]:
         block.hidden_loss = block.hidden_loss or error
+
+
+def enclosing_sessions() -> list[str]:
+    """Return the sessions of the parent processes and open blocks, with the innermost last."""
+    return list(dict.fromkeys([*parent_sessions(), *(block.session_id for block in _open_blocks())]))
 
 
 def is_nested() -> bool:

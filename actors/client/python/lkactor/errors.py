@@ -63,6 +63,8 @@ class Error(Exception):
     """The base class. Raised directly for invalid arguments, quotas and canceled requests."""
 
     _quota_full = False  # the request could succeed once other sessions of the user have ended
+    _refused = False  # a lock was busy, and the request was not allowed to wait
+    _revoked = False  # an operator has canceled the request
 
 
 class LockedError(Error):

@@ -1,6 +1,7 @@
-"""How each outcome of a job reaches its caller."""
+"""How each outcome of a job reaches its caller and the service."""
 
-from contextlib import nullcontext
+import asyncio
+from contextlib import nullcontext, suppress
 
 import pytest
 from simulation import Flag, Late, Reject, status
@@ -42,9 +43,24 @@ OUTCOMES = {
     "interrupted victim": ({}, None, acquire_more, lkactor.DeadlockError),
 }
 
+REPORTED = dict.fromkeys(OUTCOMES, "FAILED") | {
+    "ran": "SUCCEEDED",
+    "skipped": "",
+    "replaced": "",
+    "locked": "",
+    "canceled while waiting": "CANCELED",
+    "lost": "LEASE_LOST",
+    "interrupted victim": "LEASE_LOST",
+}
+
+
+def reported(sim):
+    bodies = sim.bodies("CloseSession")
+    return [body.get("outcome", {}).get("kind", "").removeprefix("OUTCOME_KIND_") for body in bodies]
+
 
 @pytest.mark.parametrize("responses, timeout, work, error", OUTCOMES.values(), ids=OUTCOMES)
-def test_outcome(sim, monkeypatch, responses, timeout, work, error):
+def test_outcome(sim, monkeypatch, request, responses, timeout, work, error):
     block = Flag.block
 
     def interrupt(flag, seconds):
@@ -63,6 +79,60 @@ def test_outcome(sim, monkeypatch, responses, timeout, work, error):
             started = True
             work(sim, session)
     assert started == (work is not None)
+    sim.down.clear()
+    sim.run(5)
+    assert reported(sim)[-1:] == [REPORTED[request.node.callspec.id]]
     assert bool(sim.bodies("MarkDone")) == (work is succeed)
     if error:
         assert isinstance(raised.value, lkactor.LockedError) == (error is lkactor.LockedError)
+
+
+@pytest.mark.parametrize("locks", [["a"], ["a", "b"]])
+@pytest.mark.parametrize(
+    "error, kind",
+    [
+        (SystemExit(), "SUCCEEDED"),
+        (SystemExit(0), "SUCCEEDED"),
+        (SystemExit(3), "FAILED"),
+        (lkactor.LeaseLostError("of a nested job"), "FAILED"),
+        (lkactor.AlreadyDoneError("of a nested job"), "FAILED"),
+        (KeyboardInterrupt(), "CANCELED"),
+        (asyncio.CancelledError(), "CANCELED"),
+        (GeneratorExit(), ""),
+    ],
+)
+def test_exception_in_block_is_reported(sim, locks, error, kind):
+    with suppress(type(error)), sim.client().lock_all(locks):
+        raise error
+    assert reported(sim) == [kind]
+
+
+def test_success_counts_the_leases_to_confirm(sim):
+    with sim.client().lock_all(["a", "b", "c"]) as leases:
+        leases["b"].release()
+    assert reported(sim) == ["SUCCEEDED"]
+    assert sim.bodies("CloseSession")[0]["heldLeases"] == 2
+
+
+def test_lease_without_a_block_has_no_outcome(sim):
+    sim.client().acquire("a").release()
+    assert reported(sim) == [""]
+
+
+def test_close_is_repeated_without_a_rejected_outcome(sim):
+    sim.script["CloseSession"] = [Reject("INVALID_ARGUMENT")]
+    with sim.client().lock("a"):
+        pass
+    assert reported(sim) == ["SUCCEEDED", ""]
+
+
+@pytest.mark.parametrize("padding, count", [(0, 8), (4070, 1), (4072, 0)])
+def test_session_names_the_innermost_parents_that_fit(sim, monkeypatch, padding, count):
+    parents = [f"f{i}" for i in range(10)]
+    with sim.client().lock("a"):
+        monkeypatch.setenv("LKACTOR_SESSIONS", " ".join(parents))
+        with sim.client(metadata={"host": "", "pid": "", "pad": "x" * padding}).session():
+            pass
+    outer, inner = [body["metadata"].get("lkactor.parents", "").split() for body in sim.bodies("OpenSession")]
+    assert outer == []
+    assert inner == [*parents, "1"][11 - count :]

@@ -133,7 +133,7 @@ func (h *harness) acquire(c *client.Client, args string) (*heldLocks, error) {
 	started := make(chan *heldLocks)
 	ended := make(chan error, 1)
 	go func() {
-		_, err := f.withLocks(ctx, c, f.ttl, io.Discard, func(held *heldLocks) error {
+		_, err := f.withLocks(ctx, c, f.ttl, io.Discard, nil, func(held *heldLocks) error {
 			started <- held
 			<-h.t.Context().Done()
 			return nil
