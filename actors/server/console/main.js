@@ -3,6 +3,7 @@
 //
 // A page is a module with these exports:
 //   section          the item of the navigation bar that it belongs to
+//   forms            the forms of its parameters, if any are restricted; see checkParams
 //   title(app, data) its name; data is undefined while it loads
 //   load(params)     fetches its data
 //   view(app, data)  returns its content
@@ -20,7 +21,8 @@ import * as search from "./pages/search.js";
 import * as session from "./pages/session.js";
 import * as sessions from "./pages/sessions.js";
 import { poll } from "./poll.js";
-import { currentRoute, href } from "./route.js";
+import { checkParams, currentRoute, href } from "./route.js";
+import { leavePage, restoreScroll } from "./scroll.js";
 import { header } from "./ui/header.js";
 import { errorState, isTransient, loadingState, loginState, outageBanner, unknownPage } from "./ui/states.js";
 
@@ -43,7 +45,7 @@ const app = {
   /** Changes parameters, keeping the focus and adding nothing to the browser's history. */
   setParams(changes) {
     app.params = { ...app.params, ...changes };
-    history.replaceState(null, "", href(currentRoute().page, app.params));
+    history.replaceState(history.state, "", href(currentRoute().page, app.params));
     reload();
   },
 };
@@ -69,10 +71,15 @@ function content(title) {
   return app.error ? errorState(app) : loadingState(title);
 }
 
+async function loadPage() {
+  checkParams(app.params, page.forms);
+  return page.load(app.params);
+}
+
 function reload() {
   stopPage?.();
   stopPage = poll(async () => {
-    const [user, data] = await Promise.allSettled([call("GetUser"), page.load(app.params)]);
+    const [user, data] = await Promise.allSettled([call("GetUser"), loadPage()]);
     app.user = user.value ?? app.user;
     const error = user.reason ?? data.reason;
     if (error) throw error;
@@ -94,6 +101,7 @@ function onLoad({ value, error }) {
   }
   pollCluster(app.user !== undefined && seesCluster(app.user));
   draw();
+  if (loaded) restoreScroll();
   document.getElementById("key")?.focus();
 }
 
@@ -127,8 +135,8 @@ function navigate() {
 }
 
 addEventListener("hashchange", () => {
+  leavePage();
   navigate();
-  scrollTo(0, 0);
   document.getElementById("main").focus({ preventScroll: true });
 });
 

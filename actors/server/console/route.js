@@ -12,3 +12,22 @@ export function currentRoute() {
   const [, page, query] = location.hash.match(/^#?\/?([^?]*)\??(.*)$/);
   return { page, params: Object.fromEntries(new URLSearchParams(query)) };
 }
+
+/** The form of a parameter that must not be empty. */
+export const required = /./s;
+
+/** The form of an optional parameter that is a position or a revision. */
+export const wholeNumber = /^\d{0,18}$/;
+
+/** Returns the form of a parameter that chooses one of states, which are [text, value] pairs. */
+export const oneOf = (states) => new RegExp(`^(${states.map(([, value]) => value).join("|")})$`);
+
+/** Throws an error like those of the API unless each parameter has its form, a regular expression. */
+export function checkParams(params, forms = {}) {
+  for (const [key, form] of Object.entries(forms)) {
+    const value = params[key] ?? "";
+    if (form.test(value)) continue;
+    const message = value ? `“${value}” is not a valid value for “${key}”.` : `The parameter “${key}” is missing.`;
+    throw Object.assign(new Error(message), { code: "invalid_argument" });
+  }
+}

@@ -194,7 +194,6 @@ func TestConsoleStates(t *testing.T) {
 
 	for fragment, want := range map[string]string{
 		"#/constructor":         "Page not found",
-		"#/lock":                "lock must not be empty",
 		"#/deadlock?revision=1": "not available",
 		"#/locks?prefix=%":      "No matching lock",
 		"#/lock?name=unused":    "No lease has ended",

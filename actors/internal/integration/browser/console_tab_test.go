@@ -28,18 +28,25 @@ const (
 
 var stopConsoleBrowser = func() {}
 
-// consoleBrowser starts the Chromium that the console's tests share.
-var consoleBrowser = sync.OnceValues(func() (context.Context, error) {
+// newBrowser returns the context of a Chromium, which starts with its first action.
+func newBrowser(extra ...chromedp.ExecAllocatorOption) (ctx context.Context, stop func()) {
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.DisableGPU)
+	options = append(options, extra...)
 	if os.Geteuid() == 0 {
 		options = append(options, chromedp.NoSandbox)
 	}
-	allocator, stop := chromedp.NewExecAllocator(context.Background(), options...)
-	ctx, _ := chromedp.NewContext(allocator)
-	stopConsoleBrowser = func() {
+	allocator, cancel := chromedp.NewExecAllocator(context.Background(), options...)
+	ctx, _ = chromedp.NewContext(allocator)
+	return ctx, func() {
 		_ = chromedp.Cancel(ctx)
-		stop()
+		cancel()
 	}
+}
+
+// consoleBrowser starts the Chromium that the console's tests share.
+var consoleBrowser = sync.OnceValues(func() (context.Context, error) {
+	ctx, stop := newBrowser()
+	stopConsoleBrowser = stop
 	return ctx, chromedp.Do(ctx)
 })
 

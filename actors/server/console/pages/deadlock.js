@@ -6,12 +6,14 @@ import { number } from "../format.js";
 import { href } from "../route.js";
 import { badge, card, columns, heading, muted, none, note, table } from "../ui/components.js";
 import { graph, lockNode, sessionNode } from "../ui/graph.js";
-import { lockLink, sessionLink, sessionOnHost } from "../ui/names.js";
+import { awaitedLink, lockLink, lockList, sessionLink, sessionOnHost } from "../ui/names.js";
 import { resizeAction, resizer } from "../ui/pools.js";
 import { when } from "../ui/problems.js";
 import { fullPage } from "../ui/states.js";
 
 export const section = "problems";
+
+export const forms = { revision: /^\d{1,18}$/ };
 
 export const title = () => "Deadlock";
 
@@ -83,7 +85,7 @@ function resizeCard(app, { lock, size, user }) {
   );
 }
 
-function explanation(app, { session: victim, lock, cycle, closedBy }) {
+function explanation(app, { session: victim, lock, locks, cycle, closedBy }) {
   const waiters = cycle.map((_, i) => waiterAt(cycle, i));
   const members = new Map([victim, ...waiters].map((session) => [session.id, session]));
   members.delete("");
@@ -108,8 +110,10 @@ function explanation(app, { session: victim, lock, cycle, closedBy }) {
       null,
       paragraph(
         "Its request for ",
-        lockLink(lock),
-        " was withdrawn, which broke the cycle, and its leases were revoked.",
+        awaitedLink(app.user, lock),
+        " was withdrawn, which broke the cycle, and its leases were revoked",
+        locks.length > 0 && [": ", lockList(locks)],
+        ".",
       ),
       paragraph("Jobs that acquire their locks in name order never deadlock."),
     ),

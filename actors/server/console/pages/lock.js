@@ -4,18 +4,17 @@
 import { call, ignore, isAdmin } from "../api.js";
 import { h } from "../dom.js";
 import { count, duration, enumText, number, seconds, timeBefore } from "../format.js";
-import { href } from "../route.js";
+import { href, required, wholeNumber } from "../route.js";
 import { rootCallout } from "../ui/chain.js";
-import { badge, card, columns, heading, icon, none, note, omitted, table, tiles } from "../ui/components.js";
-import { lockMode, pageSize, revokedMark } from "../ui/lists.js";
+import { badge, card, columns, heading, icon, none, note, table, tiles } from "../ui/components.js";
+import { lockMode, paged, revokedMark } from "../ui/lists.js";
 import { fullName, host, metadata, pastSessionLink, sessionLink, sessionOnHost } from "../ui/names.js";
+import { outcomeBadge } from "../ui/outcomes.js";
 import { describeSize, hasSize, isPaused, isQueuePaused, requestMode, slotsOf } from "../ui/pools.js";
-import { allProblems, problemList } from "../ui/problems.js";
+import { loadProblems, problemsCard } from "../ui/problems.js";
 import { clearMinHoldButton, revokeLeaseButton } from "../ui/revoke.js";
 import { hasVersion, skipsCard, wasSkipped, workColumns } from "../ui/skips.js";
 import { endedBadly, timeline, timelineLegend } from "../ui/timeline.js";
-
-const problemsPerKind = 5;
 
 const isSet = (waiter) => waiter.setSize > 0;
 const hasSlot = (holder) => holder.lease.slot !== undefined;
@@ -25,12 +24,14 @@ const circularMark = (holder) => isCircular(holder) && [" ", badge("waiting", "c
 
 export const section = "locks";
 
-export const title = ({ params }) => params.name ?? "Lock";
+export const forms = { name: required, holders: wholeNumber, queue: wholeNumber };
+
+export const title = ({ params }) => params.name || "Lock";
 
 export async function load({ name }) {
   const [{ lock, timeline: intervals }, problems] = await Promise.all([
     call("GetLock", { lock: name, timeline: true }),
-    call("ListProblems", { lock: name, pageSize: problemsPerKind }),
+    loadProblems({ lock: name }),
   ]);
   // The first waiter may have left the queue since GetLock, so its chain may be missing or start at
   // another lock.
@@ -71,10 +72,7 @@ export function view(app, { lock, intervals, problems, chain }) {
     lock.waiterCount > 0 && queueCard(app, lock),
     hasTimeline && card("Timeline", timelineLegend(), timeline(lock, intervals, problems.rejectedWrites)),
     skipsCard(app, lock.name, intervals),
-    columns(
-      historyCard(app, lock, intervals),
-      card("Recent problems", null, problemList(allProblems(problems), problems.expiries)),
-    ),
+    columns(historyCard(app, lock, intervals), problemsCard({ lock: lock.name }, problems)),
   ];
 }
 
@@ -102,7 +100,7 @@ function minHoldCallout(app, lock) {
 }
 
 function holdersCard(app, lock) {
-  const holders = lock.holders.slice(0, pageSize);
+  const { shown: holders, controls } = paged("lock", app.params, "holders", lock.holders, lock.holderCount);
   return card(
     "Holders",
     null,
@@ -118,12 +116,12 @@ function holdersCard(app, lock) {
       ["Expires in", ({ lease }) => duration(lease.remaining), "number"],
       isAdmin(app.user, lock.name) && ["Action", (holder) => revokeLeaseButton(app, holder), "number action"],
     ]),
-    omitted(holders.length, lock.holderCount),
+    controls,
   );
 }
 
 function queueCard(app, lock) {
-  const waiters = lock.waiters.slice(0, pageSize);
+  const { shown: waiters, controls } = paged("lock", app.params, "queue", lock.waiters, lock.waiterCount);
   return card(
     "Queue",
     waiters.some(hasVersion)
@@ -139,7 +137,7 @@ function queueCard(app, lock) {
       ["Since", ({ waitedFor }) => timeBefore(app, waitedFor), "number"],
       ["Waiting for", ({ waitedFor }) => duration(waitedFor), "number"],
     ]),
-    omitted(waiters.length, lock.waiterCount),
+    controls,
   );
 }
 
@@ -147,7 +145,7 @@ function historyCard(app, lock, intervals) {
   const isListed = (interval) => interval.cause !== "CAUSE_UNSPECIFIED" && !wasSkipped(interval);
   const ended = intervals.filter(isListed).reverse();
   if (!ended.length) return card("History", null, note("No lease has ended recently."));
-  const outcome = (interval) => {
+  const ending = (interval) => {
     const cause = enumText(interval.cause);
     let prefix = "";
     if (interval.token === "0") {
@@ -159,12 +157,13 @@ function historyCard(app, lock, intervals) {
   };
   return card(
     "History",
-    null,
+    ["The latest only. For more, run ", h("code", {}, "lkactor explain"), "."],
     table(ended, ({ session, token }) => `${session.id} ${token}`, [
       ["Session", ({ session }) => pastSessionLink(session, lock.name)],
       ["Host", ({ session }) => host(session)],
       ...workColumns(ended),
-      ["Outcome", outcome, "fit"],
+      ["Lease", ending, "fit"],
+      ended.some(({ outcome }) => outcome) && ["Job", ({ outcome }) => outcomeBadge(outcome), "fit"],
       ["Token", ({ token }) => (token === "0" ? none() : token), "number"],
       ["Duration", (interval) => duration(interval.duration), "number"],
       ["Ended", ({ endedAgo }) => timeBefore(app, endedAgo), "number"],

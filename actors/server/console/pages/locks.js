@@ -1,6 +1,7 @@
 // The list of locks. The server filters and pages it, because there may be too many to load.
 
 import { h } from "../dom.js";
+import { oneOf } from "../route.js";
 import { heading } from "../ui/components.js";
 import { filters, loadPage, lockTable, noMatches, pageSize, pager } from "../ui/lists.js";
 import { firstLock } from "../ui/states.js";
@@ -13,6 +14,8 @@ const states = [
   ["All", ""],
   ["Contended", "1"],
 ];
+
+export const forms = { contended: oneOf(states) };
 
 export async function load({ prefix, contains, host, cursor, contended }) {
   const request = { prefix, contains, host, cursor, contended: Boolean(contended), pageSize };

@@ -1,8 +1,9 @@
 // The results of the search field: the first sessions and locks whose names contain a text.
 
+import { seesCluster } from "../api.js";
 import { h } from "../dom.js";
 import { href } from "../route.js";
-import { card, heading, note } from "../ui/components.js";
+import { card, heading, muted, note } from "../ui/components.js";
 import { loadPage, lockTable, sessionTable } from "../ui/lists.js";
 import { lockLink, name } from "../ui/names.js";
 
@@ -11,7 +12,7 @@ const pageSize = 10;
 export const title = () => "Search";
 
 // Bookmarks may have the parameter "prefix" instead of "contains".
-const searchText = ({ contains, prefix }) => contains ?? prefix ?? "";
+const searchText = ({ contains, prefix }) => (contains ?? prefix ?? "").trim();
 
 export async function load(params) {
   const request = { contains: searchText(params), pageSize };
@@ -28,10 +29,11 @@ export function view({ user, params }, { locks, sessions }) {
     nextCursor && h("a", { href: href(page, { contains }) }, `Show all ${page}`);
   const noMatch = ({ nextCursor }, text) => (nextCursor ? "No match so far." : text);
   const noSessions = note(noMatch(sessions, "No matching session is open."));
+  const scope = !seesCluster(user) && muted("Among your locks, their holders and waiters, and your own sessions.");
   const history = contains && [" Show the history of ", lockLink(contains), "."];
   const noLocks = note(noMatch(locks, "No matching lock is in use."), history);
   return [
-    heading(["Names that contain “", name(contains), "”"]),
+    heading(["Names that contain “", name(contains), "”"], { status: scope }),
     card(
       "Sessions",
       showAll("sessions", sessions),

@@ -4,20 +4,21 @@
 import { call, ignore, isAdmin } from "../api.js";
 import { h } from "../dom.js";
 import { count, duration, enumText, number } from "../format.js";
-import { href } from "../route.js";
+import { href, required, wholeNumber } from "../route.js";
 import { chainGraph, rootCallout } from "../ui/chain.js";
 import { badge, card, columns, facts, heading, muted, none, note, table } from "../ui/components.js";
-import { awaitedLocks, pageSize, pager, revokedMark, sessionState } from "../ui/lists.js";
+import { awaitedLocks, paged, revokedMark, sessionState } from "../ui/lists.js";
 import { fullName, host, lockLink, name, sessionLink } from "../ui/names.js";
+import { outcomeBadge } from "../ui/outcomes.js";
 import { isQueuePaused, requestMode } from "../ui/pools.js";
-import { allProblems, problemList } from "../ui/problems.js";
+import { allProblems, loadProblems, problemsCard } from "../ui/problems.js";
 import { revokeLeaseButton, revokeSessionButton } from "../ui/revoke.js";
 import { skipsCard } from "../ui/skips.js";
 import { fullPage } from "../ui/states.js";
 
-const problemsPerKind = 5;
-
 export const section = "sessions";
+
+export const forms = { id: required, cursor: wholeNumber, requested: wholeNumber };
 
 export function title(app, data) {
   const info = data?.session?.info ?? data?.ended;
@@ -28,13 +29,16 @@ export async function load({ id: sessionId, lock }) {
   const [state, chain, problems] = await Promise.all([
     call("GetSession", { sessionId, blocked: true }).catch(ignore("not_found")),
     call("GetWaitChain", { sessionId }).catch(ignore("not_found")),
-    call("ListProblems", { sessionId, pageSize: problemsPerKind }),
+    loadProblems({ session: sessionId }),
   ]);
-  const events = allProblems(problems);
-  if (state && chain) return { ...state, chain, problems: events };
+  if (state && chain) return { ...state, chain, problems };
   const intervals = await findInTimeline(lock, sessionId);
-  const ended = (events[0] ?? intervals[0])?.session;
-  return { ended, intervals, problems: events };
+  // A deadlock is also listed for the sessions that survived it, and only its cycle names those.
+  const records = [...allProblems(problems), ...intervals];
+  const sessions = records.flatMap(({ session, cycle = [] }) => [session, ...cycle.map(({ blocker }) => blocker)]);
+  const ended = sessions.find((session) => session?.id === sessionId);
+  const outcome = records.find((record) => record.outcome)?.outcome;
+  return { ended, outcome, intervals, problems };
 }
 
 async function findInTimeline(lock, sessionId) {
@@ -45,14 +49,15 @@ async function findInTimeline(lock, sessionId) {
 
 export function view(app, data) {
   const { session, contended, contendedCount, blocked, blockedTruncated, chain, ended, intervals, problems } = data;
-  const problemsCard = problems.length > 0 && card("Recent problems", null, problemList(problems, []));
+  const recentProblems = allProblems(problems).length > 0 && problemsCard({ session: app.params.id }, problems);
   const parent = { text: "Sessions", href: href("sessions") };
   if (ended) {
     const explanation = note("This session is not open. It was closed or has expired.");
     const details = card("Details", null, explanation, facts(sessionFacts(ended)));
+    const status = data.outcome ? outcomeBadge(data.outcome) : badge("neutral", "ended");
     return [
-      heading(fullName(ended.name), { parent, status: badge("neutral", "ended") }),
-      columns([details, skipsCard(app, app.params.lock, intervals), problemsCard], metadataCard(ended)),
+      heading(fullName(ended.name), { parent, status }),
+      columns([details, skipsCard(app, app.params.lock, intervals), recentProblems], metadataCard(ended)),
     ];
   }
   if (!session) {
@@ -79,7 +84,7 @@ export function view(app, data) {
         session.leaseCount > 0 && leasesCard(app, session, contended, contendedCount),
         blocked.length > 0 && blockedCard(blocked, blockedTruncated),
       ],
-      [detailsCard(app, session), metadataCard(session.info), problemsCard],
+      [detailsCard(app, session), metadataCard(session.info), recentProblems],
     ),
   ];
 }
@@ -140,17 +145,16 @@ function requestCard(app, { requested, requestedCount }) {
   const totals = groups.map(({ text, locks }) => `${number(locks.length)} ${text}`);
   const hidden = requestedCount - requested.length;
   if (hidden > 0) totals.push(`${number(hidden)} outside your prefixes`);
-  const start = Number(app.params.requested) || 0;
-  const end = start + pageSize;
+  const { shown, controls } = paged("session", app.params, "requested", rows);
   return card(
     "Requested locks",
     `${count(requestedCount, "lock")}: ${totals.join(", ")}`,
-    table(rows.slice(start, end), ({ lock }) => lock, [
+    table(shown, ({ lock }) => lock, [
       ["Lock", ({ lock }) => lockLink(lock)],
       ["Mode", (request) => requestMode(request, request), "fit"],
       ["State", ({ text, tone }) => badge(tone, text), "fit"],
     ]),
-    pager("session", app.params, end < rows.length && String(end), "requested"),
+    controls,
   );
 }
 
@@ -161,10 +165,8 @@ function leasesCard(app, { info, leases }, contended, contendedCount) {
   const waiters = (lease) => queues.get(lease.lock) ?? 0;
   const unlisted = contendedCount - contended.length;
   const unknown = () => (unlisted > 0 ? muted(`≤ ${number(contended.at(-1).waiterCount)}`) : none());
-  const start = Number(app.params.cursor) || 0;
-  const shown = leases.toSorted((a, b) => waiters(b) - waiters(a)).slice(start, start + pageSize);
-  const end = start + pageSize;
-  const nextCursor = end < leases.length && String(end);
+  const sorted = leases.toSorted((a, b) => waiters(b) - waiters(a));
+  const { shown, controls } = paged("session", app.params, "cursor", sorted);
   const queue = (lease) => {
     const length = waiters(lease);
     return length > 0 ? badge("waiting", number(length)) : unknown();
@@ -182,6 +184,6 @@ function leasesCard(app, { info, leases }, contended, contendedCount) {
       shown.some((lease) => isAdmin(app.user, lease.lock)) && ["Action", revoke, "number action"],
     ]),
     unlisted > 0 && note(`Showing the ${contended.length} longest queues, and omitting ${number(unlisted)} more.`),
-    pager("session", app.params, nextCursor),
+    controls,
   );
 }

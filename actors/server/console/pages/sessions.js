@@ -2,6 +2,7 @@
 
 import { seesCluster } from "../api.js";
 import { h } from "../dom.js";
+import { oneOf } from "../route.js";
 import { heading, muted } from "../ui/components.js";
 import { filters, loadPage, noMatches, pageSize, pager, sessionTable } from "../ui/lists.js";
 import { firstLock } from "../ui/states.js";
@@ -17,6 +18,8 @@ const states = [
   ["Idle", "idle"],
 ];
 
+export const forms = { state: oneOf(states), cursor: /^$|^@?\d{1,18}\// };
+
 export async function load({ prefix, contains, host, state, cursor }) {
   const request = { prefix, contains, host, cursor, pageSize };
   if (state) request.state = `STATE_${state.toUpperCase()}`;
@@ -28,8 +31,13 @@ export function view(app, { sessions, nextCursor, filtered }) {
   const empty = filtered
     ? noMatches("No matching session is open", nextCursor)
     : firstLock("No session is open", app.user);
+  const { contains, host, state } = app.params;
+  const scope =
+    contains || host || state
+      ? "Your own, and those that hold or await your locks."
+      : "Only your own. Use a filter to find those that hold or await your locks.";
   return [
-    heading("Sessions", { status: !seesCluster(app.user) && muted("Only your own. Find others through their locks.") }),
+    heading("Sessions", { status: !seesCluster(app.user) && muted(scope) }),
     h(
       "div",
       { class: "card", key: "list" },

@@ -1,5 +1,6 @@
 import { logout } from "../api.js";
 import { h } from "../dom.js";
+import { apiKey } from "../key.js";
 import { href } from "../route.js";
 import { clusterHealth } from "./cluster.js";
 import { icon } from "./components.js";
@@ -26,7 +27,7 @@ export function header(app, section) {
 function searchForm() {
   const onsubmit = (event) => {
     event.preventDefault();
-    location.hash = href("search", { contains: event.target.elements.search.value });
+    location.hash = href("search", { contains: event.target.elements.search.value.trim() });
   };
   return h(
     "form",
@@ -58,5 +59,7 @@ function status(app) {
 }
 
 function userMenu(app) {
-  return h("div", { class: "user" }, name(app.user.name), h("button", { onclick: logout }, "Sign out"));
+  // A page cannot make the browser stop sending a client certificate.
+  const signOut = apiKey() !== null && h("button", { onclick: logout }, "Sign out");
+  return h("div", { class: "user" }, name(app.user.name), signOut);
 }

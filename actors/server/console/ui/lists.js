@@ -4,7 +4,7 @@ import { call } from "../api.js";
 import { h } from "../dom.js";
 import { count, duration, enumText, number, percent } from "../format.js";
 import { href } from "../route.js";
-import { badge, icon, message, muted, none, table } from "./components.js";
+import { badge, icon, message, muted, none, note, table } from "./components.js";
 import { awaitedLink, host, lockLink, metadata, name, pastSessionLink, sessionLink } from "./names.js";
 import { hasSize, isPaused, sizeBadge, slotsOf } from "./pools.js";
 
@@ -20,17 +20,37 @@ const maxRememberedPages = 200;
 export function pager(page, params, nextCursor, key = "cursor") {
   const current = href(page, params);
   const next = nextCursor && href(page, { ...params, [key]: nextCursor });
-  if (next) previousPages.set(next, current);
+  if (next) previousPages.set(`${key} ${next}`, current);
   if (previousPages.size > maxRememberedPages) {
     const [oldest] = previousPages.keys();
     previousPages.delete(oldest);
   }
   const links = [
     ["First", params[key] && href(page, { ...params, [key]: "" })],
-    ["Previous", previousPages.get(current)],
+    ["Previous", previousPages.get(`${key} ${current}`)],
     ["Next", next],
   ].map(([text, target]) => target && h("a", { class: "button", key: text, href: target }, text));
-  return links.some(Boolean) && h("nav", { class: "pager", "aria-label": "Pages" }, links);
+  // A page can have several pagers, and a screen reader must be able to tell them apart.
+  const label = key === "cursor" ? "Pages" : `Pages of ${key.replace(/[A-Z]/, " $&").toLowerCase()}`;
+  return links.some(Boolean) && h("nav", { class: "pager", "aria-label": label }, links);
+}
+
+/**
+ * Pages through rows that are all loaded. The cursor params[key] is the index of the first row. It
+ * returns the rows to show and the controls for below them. The total counts rows that the server
+ * has left out too.
+ */
+export function paged(page, params, key, rows, total = rows.length) {
+  // The list may have become shorter since the link was made.
+  const lastPage = Math.max(0, Math.ceil(rows.length / pageSize) - 1);
+  const start = Math.min(Number(params[key] ?? 0), lastPage * pageSize);
+  const end = Math.min(start + pageSize, rows.length);
+  const range = `Showing ${number(start + 1)} to ${number(end)} of ${number(total)}.`;
+  const rest = end === rows.length && total > end && " To find one of the others, search for its name.";
+  return {
+    shown: rows.slice(start, end),
+    controls: [total > end - start && note(range, rest), pager(page, params, end < rows.length && String(end), key)],
+  };
 }
 
 // The server examines a bounded number of items per call, so a filtered page may take several calls
@@ -97,7 +117,7 @@ export function filters(app, stateParam, states) {
 export const noMatches = (title, nextCursor) =>
   nextCursor
     ? message("search", h("h2", {}, "No match so far"), h("p", {}, "Choose Next to search further."))
-    : message("search", h("h2", {}, title), h("p", {}, "The filters are case-sensitive."));
+    : message("search", h("h2", {}, title));
 
 /** Returns a lock's mode and, for a semaphore, how many slots are in use and its stored size. */
 export const lockMode = (lock) => [usage(lock), hasSize(lock) && [" ", sizeBadge(lock)]];

@@ -2,12 +2,13 @@
 
 import { redacted, seesCluster } from "../api.js";
 import { h } from "../dom.js";
-import { printable } from "../format.js";
+import { number, printable } from "../format.js";
 import { href } from "../route.js";
 import { muted, none } from "./components.js";
 
 const maxNameLength = 120;
 const maxInlineMetadata = 3;
+const maxInlineLocks = 3;
 const omittedMetadata = new Set(["host", "login", "reason", "acquired-locks"]);
 
 /**
@@ -16,14 +17,24 @@ const omittedMetadata = new Set(["host", "login", "reason", "acquired-locks"]);
  */
 export const fullName = (text) => h("bdi", {}, printable(text));
 
-/** Like fullName, but truncates long text and shows the full text in a tooltip. */
+/**
+ * Like fullName, but omits the middle of a long text, because similar names often differ only at
+ * their end. A tooltip has the full text.
+ */
 export function name(text) {
-  const shown = text.length > maxNameLength ? `${text.slice(0, maxNameLength).toWellFormed()}…` : text;
+  const half = maxNameLength / 2;
+  const shown = text.length > maxNameLength ? `${text.slice(0, half)}…${text.slice(-half)}`.toWellFormed() : text;
   return h("bdi", { title: printable(text) }, printable(shown));
 }
 
 /** Returns the link to a lock's page. */
 export const lockLink = (lock) => h("a", { class: "lock", href: href("lock", { name: lock }) }, name(lock));
+
+/** Returns the links to the first few locks and the number of the others, for use in a sentence. */
+export const lockList = (locks) => [
+  locks.slice(0, maxInlineLocks).map((lock, i) => [i > 0 && ", ", lockLink(lock)]),
+  locks.length > maxInlineLocks && ` and ${number(locks.length - maxInlineLocks)} more`,
+];
 
 /** Returns the placeholder for a lock or session that the user may not see. */
 export const hidden = () => muted(redacted);

@@ -50,6 +50,7 @@ export function errorState({ error, user, cluster }) {
     const granted = roles.length > 0 && [h("p", {}, `Your roles: ${roles.join(", ")}.`), backLink()];
     return fullPage("denied", "Permission denied", reason, granted);
   }
+  if (error.code === "invalid_argument") return fullPage("search", "This address is not valid", reason, backLink());
   if (!isTransient(error)) return fullPage("alert", "Cannot show this page", reason, backLink());
   const retrying = h("p", {}, "The page appears as soon as the server responds.");
   return [fullPage("alert", transientErrors.get(error.code), reason, retrying), cluster && clusterCard(cluster)];

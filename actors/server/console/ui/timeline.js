@@ -3,8 +3,9 @@
 
 import { h } from "../dom.js";
 import { duration, percent, seconds, secondsSince } from "../format.js";
-import { muted } from "./components.js";
+import { muted, note } from "./components.js";
 import { host, name } from "./names.js";
+import { isFailure, outcomeText } from "./outcomes.js";
 import { hasVersion } from "./skips.js";
 
 // The timeline has a row for each past session, plus at most maxCurrent holders and maxCurrent
@@ -18,7 +19,7 @@ const maxTicks = 6;
 export const timelineLegend = () => [
   legend("held", "Holding"),
   legend("waiting", "Waiting"),
-  legend("bad", "Expired or revoked"),
+  legend("bad", "Failed, expired or revoked"),
   h("span", { class: "key" }, h("span", { class: "cross" }, "×"), " Write rejected"),
 ];
 
@@ -40,7 +41,7 @@ export function timeline(lock, intervals, rejectedWrites) {
     const end = seconds(interval.endedAgo);
     const token = interval.token !== "0" && interval.token;
     let tone = "waiting";
-    if (token) tone = endedBadly(interval) ? "bad" : "held";
+    if (token) tone = endedBadly(interval) || isFailure(interval.outcome) ? "bad" : "held";
     return { ...interval, token, tone, start: end + seconds(interval.duration), end };
   });
   const holding = lock.holders.slice(0, maxCurrent).map(({ session, lease, heldFor }) => {
@@ -66,6 +67,7 @@ export function timeline(lock, intervals, rejectedWrites) {
     let title = `${action} for ${duration(start - end)}`;
     if (!token && hasVersion(bar) && start > end) title += ", counting any requests that it replaced";
     if (bar.setSize) title = `Is queued here now, and has waited ${duration(bar.waitedFor)} for ${bar.setSize} locks`;
+    if (bar.outcome) title += `. Job: ${outcomeText(bar.outcome)}`;
     const style = { ...at(end), width: percent((start - end) / span) };
     const writes = rejectedWrites.filter((write) => write.token === token && secondsSince(write.time) < span);
     return [
@@ -83,10 +85,12 @@ export function timeline(lock, intervals, rejectedWrites) {
     return h("div", { class: "row", key: id }, label, h("div", { class: "track" }, gridLines(), own.map(drawBar)));
   });
   const labels = ticks.map((tick) => h("span", { style: at(tick) }, tick ? `−${duration(tick)}` : "now"));
-  return h(
+  const chart = h(
     "div",
     { class: "timeline", role: "img", "aria-label": "Timeline. The tables on this page have the same data." },
     rows,
     h("div", { class: "row", key: "axis" }, h("div", {}), h("div", { class: "ticks" }, labels)),
   );
+  const isPartial = Math.max(lock.holderCount, lock.waiterCount) > maxCurrent;
+  return [chart, isPartial && note(`Showing only the first ${maxCurrent} current holders and waiters.`)];
 }
