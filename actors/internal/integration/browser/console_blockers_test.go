@@ -212,11 +212,10 @@ func TestConsoleNamesTheResponsibleJob(t *testing.T) {
 
 	// The chain is longer than one response.
 	p.visit(sessionPage("deep-120", "h"))
-	p.awaitText(".callout", "The chain continues at deep-20 on h")
-	p.wantCount(".callout button, .graph .root", 0)
-	p.screenshot("session-continues")
-	p.click(".callout a", "deep-20")
 	p.awaitText(".callout", "deep-0 on h has held deep/0")
+	p.wantText(".graph", "deep-20 CHAIN CONTINUES")
+	p.wantCount(".graph .root", 0)
+	p.screenshot("session-continues")
 
 	p.visit(sessionPage("late-reader", "h"))
 	p.awaitText(".graph", "behind writer")

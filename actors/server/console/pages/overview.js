@@ -115,7 +115,7 @@ const otherHolders = ({ holderCount }) => holderCount > 1 && muted(` +${number(h
 function blockerName(blocker) {
   if (isPause(blocker)) return badge("bad", "pause");
   if (blocker.minHold) return [badge("neutral", "minimum hold"), muted(" of "), blockerLink(blocker)];
-  return [blockerLink(blocker), otherHolders(blocker)];
+  return [blockerLink(blocker), otherHolders(blocker), blocker.cycle && [" ", badge("bad", "cycle")]];
 }
 
 const blockerHost = (blocker) => (isPause(blocker) ? none() : host((blocker.holder ?? blocker.minHold).session));
@@ -130,7 +130,7 @@ const pauseNote = ({ lock }) => note(lockLink(lock), " is paused. ", resumeHint(
 const truncationNote = () =>
   note("Too many locks are contended to examine them all, so this list is incomplete. Search for a stuck job.");
 
-function rootsCard({ roots, truncated }) {
+function rootsCard({ roots, rootCount, truncated }) {
   if (!roots.length && !truncated) return card("Root blockers", null, note("No session is waiting."));
   // If a root is itself waiting, the chain continues through locks that the user may not see.
   const who = (root) =>
@@ -149,13 +149,16 @@ function rootsCard({ roots, truncated }) {
   };
   return card(
     "Root blockers",
-    "Longest wait first",
+    rootCount > roots.length
+      ? `${number(roots.length)} of ${number(rootCount)}: the longest waits and the most blocked jobs`
+      : "Longest wait first",
     roots.length > 0 &&
       table(roots, blockerKey, [
         ["Root blocker", who],
         ["Host", unlessHidden(blockerHost)],
         ["Holds", unlessHidden(blockerLock)],
         ["Held for", unlessHidden(heldFor), "number"],
+        ["Blocks", ({ blocked }) => count(blocked, "job"), "number"],
         ["Longest wait", ({ longestWaitBehind }) => duration(longestWaitBehind), "number"],
         ["Chain", chain, "number"],
       ]),

@@ -1,10 +1,10 @@
 // Shows what a session is ultimately waiting for, from a GetWaitChain response.
 //
-// A root blocker is a holder in the chain that is not waiting itself, or a pool that an admin has
-// paused (N16). Two kinds of holder have no link in the response, although they are waiting: those
-// in continuesAt, where the response was cut off, and the circular holders of a semaphore. A
-// circular holder waits, directly or through others, for that same semaphore. That is no deadlock
-// as long as another holder can free a slot (N11).
+// The service finds the root blockers, and this file only presents them. Two kinds of holder have
+// no link in the response, although they are waiting: those in continuesAt, where the response was
+// cut off, and the circular holders of a semaphore. A circular holder waits, directly or through
+// others, for that same semaphore. That is no deadlock as long as another holder can free a slot
+// (N11).
 
 import { h } from "../dom.js";
 import { count, duration, number, timeBefore } from "../format.js";
@@ -24,7 +24,13 @@ const maxBranches = 3;
 // Checking for the name "(redacted)" would not do, because a job can give a real lock that name.
 const isRedacted = (lock) => !lock.waiterCount;
 
-const waitersOf = (links) => new Map(links.map(({ waiter }) => [waiter.session.id, waiter]));
+const isPause = ({ holder, lock }) => !holder && !lock.minHold;
+
+// Returns the ID of the session that a link holds up: its waiter, or the parent of a nested job.
+const ownerOf = ({ parentId, waiter }) => parentId || waiter.session.id;
+
+const findRoot = (roots, lock, { id }) =>
+  roots.find((root) => root.lock.name === lock.name && root.holder?.session.id === id);
 
 function locksOf(links) {
   const byName = new Map(links.map(({ lock }) => [lock.name, lock]));
@@ -37,55 +43,40 @@ function writersAhead({ waiter, lock }) {
   return lock.waiters.filter(({ mode, position }) => mode !== "MODE_SHARED" && position < waiter.position);
 }
 
-// Reports whether a link's request, or one ahead of it, wants a slot of a paused pool.
-function waitsForPause({ waiter, lock }) {
-  const ahead = lock.waiters.filter(({ position }) => position < waiter.position);
-  return isPaused(lock) && [waiter, ...ahead].some(({ limit }) => limit > 0);
-}
-
-const pausedLocksOf = (links) => new Set(links.filter(waitsForPause).map(({ lock }) => lock.name));
-
-// Ends the chain at each paused queue, because revoking a holder there would not move it. A link
-// comes after the one whose lock its waiter holds.
-function endAtPauses(links) {
-  const reached = new Set([links[0]?.waiter.session.id]);
+// Returns the links that lead to the roots. The chain ends at a paused queue, because revoking a
+// holder there would not move it, and at a holder that closes a cycle. A link comes after the one
+// whose lock its owner holds.
+function linksToRoots({ links, roots }) {
+  const reached = new Set(links.slice(0, 1).map(ownerOf));
   const kept = [];
   for (const link of links) {
-    if (!reached.has(link.waiter.session.id)) continue;
+    if (!reached.has(ownerOf(link))) continue;
     const lock = isQueuePaused(link.lock) ? { ...link.lock, holders: [], holderCount: 0 } : link.lock;
-    for (const { session } of lock.holders) reached.add(session.id);
+    for (const { session } of lock.holders) {
+      if (!findRoot(roots, lock, session)?.cycle) reached.add(session.id);
+    }
     kept.push({ ...link, lock });
   }
   return kept;
 }
 
-/**
- * Returns the callout that says what a chain is ultimately waiting for, starting with the most
- * distant cause.
- */
-export function rootCallout(app, { links: allLinks, continuesAt }) {
-  const links = endAtPauses(allLinks);
-  const paused = pausedLocksOf(links);
-  const waiters = waitersOf(links);
-  const describe = (holder) =>
-    continuesAt.includes(holder.session.id)
-      ? { text: ["The chain continues at ", sessionOnHost(holder.session), ", which is waiting too."] }
-      : describeRoot(app, holder);
-  const causesAt = (lock) => {
-    if (isRedacted(lock)) return [{ text: "The chain continues at a lock outside your prefixes." }];
-    if (lock.minHold) {
-      const text = [lockLink(lock.name), ` is under a minimum hold for another ${duration(lock.minHold.remaining)}.`];
-      return [{ text }];
-    }
-    return lock.holders.filter(({ session, circular }) => !circular && !waiters.has(session.id)).map(describe);
-  };
-  const pauseAt = (lock) => (paused.has(lock.name) ? [{ text: describeSize(app, lock) }] : []);
+/** Returns the callout that says what a chain is ultimately waiting for. */
+export function rootCallout(app, chain) {
+  const links = linksToRoots(chain);
   const locks = locksOf(links).reverse();
-  const causes = [...locks.flatMap(pauseAt), ...locks.flatMap(causesAt)];
+  const causes = chain.roots.slice(0, maxRoots).map((root) => describeRoot(app, root));
+  const more = chain.rootCount - causes.length;
+  if (locks.some(isRedacted)) causes.push({ text: "The chain continues at a lock outside your prefixes." });
+  if (!causes.length) {
+    // The service has stopped its search before it reached a root.
+    const holders = locks.flatMap((lock) => lock.holders);
+    const last = holders.find(({ session }) => chain.continuesAt.includes(session.id));
+    const text = last && ["The chain continues at ", sessionOnHost(last.session), ", which is waiting too."];
+    causes.push({ text: text ?? "The chain is too large to follow to its end." });
+  }
   const resized = locks.filter((lock) => hasSize(lock) && !isPaused(lock)).slice(-maxRoots);
 
   const causeElement = ({ key, text, action }) => h("div", { class: "cause", key }, h("p", {}, text), action);
-  const more = causes.length - maxRoots;
   const semaphore = locksOf(links).find(({ holders }) => holders.some(({ circular }) => circular));
   const hasUnlistedHolders = links.some(({ lock }) => lock.holderCount > lock.holders.length);
   return h(
@@ -96,7 +87,7 @@ export function rootCallout(app, { links: allLinks, continuesAt }) {
       "div",
       {},
       h("h2", {}, causes.length > 1 ? "Root blockers" : "Root blocker"),
-      causes.slice(0, maxRoots).map(causeElement),
+      causes.map(causeElement),
       more > 0 && h("p", {}, `And ${number(more)} more.`),
       resized.map((lock) => h("p", {}, describeSize(app, lock))),
       semaphore &&
@@ -112,12 +103,18 @@ export function rootCallout(app, { links: allLinks, continuesAt }) {
   );
 }
 
-function describeRoot(app, holder) {
+function describeRoot(app, root) {
+  const { lock, holder, cycle } = root;
+  if (isPause(root)) return { text: describeSize(app, lock) };
+  if (lock.minHold) {
+    return { text: [lockLink(lock.name), ` is under a minimum hold for another ${duration(lock.minHold.remaining)}.`] };
+  }
   const { session, lease, heldFor } = holder;
   const text = [
     h("strong", {}, sessionOnHost(session)),
     [" has held ", lockLink(lease.lock), ` for ${duration(heldFor)}, since ${timeBefore(app, heldFor)}.`],
     lease.revoked && ` The lease is revoked, and expires in ${duration(lease.remaining)}.`,
+    cycle && " It is itself waiting behind that lock, through a nested job. The service does not break such a cycle.",
   ];
   return { key: `${session.id} ${lease.lock}`, text, action: revokeLeaseButton(app, holder) };
 }
@@ -126,10 +123,12 @@ function describeRoot(app, holder) {
  * Returns the graph from the direct waiters of a session, through that session, down to its root
  * blockers.
  */
-export function chainGraph(self, contended, { links: allLinks, continuesAt }) {
-  const links = endAtPauses(allLinks);
-  const paused = pausedLocksOf(links);
-  const waiters = waitersOf(links);
+export function chainGraph(self, contended, chain) {
+  const { roots, continuesAt } = chain;
+  const links = linksToRoots(chain);
+  const paused = new Set(roots.filter(isPause).map(({ lock }) => lock.name));
+  const owners = new Set(links.map(ownerOf));
+  const waiters = new Map(links.map(({ waiter }) => [waiter.session.id, waiter]));
   const nodes = new Map();
   const edges = [];
   const lockID = (lock) => `lock ${lock.name}`;
@@ -140,13 +139,13 @@ export function chainGraph(self, contended, { links: allLinks, continuesAt }) {
       nodes.set(session.id, sessionNode(session, { via: "held by", detail: "waiting", tag: "Chain continues" }));
       return;
     }
-    const waiter = waiters.get(session.id);
-    if (!waiter) {
+    if (!owners.has(session.id)) {
       const detail = `held ${duration(holder?.heldFor)}`;
       nodes.set(session.id, sessionNode(session, { via: "held by", detail, tone: "root", tag: "Root blocker" }));
       return;
     }
-    const detail = waiter.waitedFor && `waiting ${duration(waiter.waitedFor)}`;
+    const waiter = waiters.get(session.id);
+    const detail = waiter ? waiter.waitedFor && `waiting ${duration(waiter.waitedFor)}` : "has a nested job";
     const style = session.id === self.id ? { tone: "self", tag: "This session" } : {};
     nodes.set(session.id, sessionNode(session, { via: "held by", detail, ...style }));
   };
@@ -169,6 +168,12 @@ export function chainGraph(self, contended, { links: allLinks, continuesAt }) {
   addSession(self, ownLease);
 
   for (const link of links) {
+    if (link.parentId) {
+      const { session, waitedFor } = link.waiter;
+      const detail = `waiting ${duration(waitedFor)}`;
+      nodes.set(session.id, sessionNode(session, { via: "runs", detail, tag: "Nested" }));
+      edges.push([link.parentId, session.id]);
+    }
     const writers = writersAhead(link).slice(0, maxBranches);
     for (const { session, waitedFor } of writers) {
       const id = `ahead ${session.id}`;
@@ -181,7 +186,7 @@ export function chainGraph(self, contended, { links: allLinks, continuesAt }) {
   for (const lock of locksOf(links)) {
     nodes.set(lockID(lock), lockNode(lock.name, isRedacted(lock)));
     // The holders through which the chain continues are always drawn, and circular ones last.
-    const isLink = ({ session: { id }, circular }) => !circular && (waiters.has(id) || continuesAt.includes(id));
+    const isLink = ({ session: { id }, circular }) => !circular && (owners.has(id) || continuesAt.includes(id));
     const quota = lock.holderCount > maxBranches ? maxBranches - 1 : maxBranches;
     const drawn = lock.holders
       .toSorted((a, b) => isLink(b) - isLink(a) || a.circular - b.circular)
@@ -191,6 +196,9 @@ export function chainGraph(self, contended, { links: allLinks, continuesAt }) {
       if (holder.circular) {
         id = `circular ${id} ${lock.name}`;
         nodes.set(id, sessionNode(holder.session, { via: "held by", detail: "waiting", tag: "Circular" }));
+      } else if (findRoot(roots, lock, holder.session)?.cycle) {
+        id = `cycle ${id} ${lock.name}`;
+        nodes.set(id, sessionNode(holder.session, { via: "held by", detail: "waiting", tone: "root", tag: "Cycle" }));
       } else {
         addSession(holder.session, holder);
       }
