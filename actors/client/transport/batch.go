@@ -194,7 +194,8 @@ func (b *batcher) send(items []*batchItem, answered func()) {
 	// A member that has not been upgraded rejects a whole batch for one field that it does not know,
 	// such as a job's outcome. It has then applied nothing, so the other requests can be repeated.
 	hasResponse := func(item *batchItem) bool { return item.resp != nil }
-	if connect.CodeOf(err) == connect.CodeInvalidArgument && len(items) > 1 && !slices.ContainsFunc(items, hasResponse) {
+	invalid := rejectionOf(err).GetReason() == pb.Reason_REASON_INVALID_ARGUMENT
+	if invalid && len(items) > 1 && !slices.ContainsFunc(items, hasResponse) {
 		for _, item := range items {
 			go b.sendAlone(item)
 		}

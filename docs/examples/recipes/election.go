@@ -15,12 +15,17 @@ func Campaign(ctx context.Context, c *client.Client, lock, address string,
 	lead func(context.Context, client.Token) error,
 ) error {
 	candidate := client.Job{
-		Name:     "candidate",
-		Locks:    []client.Claim{client.Lock(lock)},
-		Metadata: map[string]string{"address": address},
+		Name:        "candidate",
+		Locks:       []client.Claim{client.Lock(lock)},
+		Metadata:    map[string]string{"address": address},
+		WaitContext: ctx, // a candidate that withdraws has not failed
 	}
-	_, err := c.Run(ctx, candidate, func(ctx context.Context, g *client.Group) error {
-		return lead(ctx, g.Lease(lock).Token())
+	_, err := c.Run(ctx, candidate, func(term context.Context, g *client.Group) error {
+		err := lead(term, g.Lease(lock).Token())
+		if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
+			return nil // neither has a leader that resigns
+		}
+		return err
 	})
 	return err
 }

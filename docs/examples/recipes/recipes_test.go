@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"os"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -16,6 +17,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 func check(t *testing.T, err error) {
@@ -64,6 +66,35 @@ func TestDocumentShowsTheCode(t *testing.T) {
 			t.Errorf("go-recipes.md differs from the code after the imports of %s", name)
 		}
 	}
+}
+
+// wantNoFailedJobs checks that the service has recorded no outcome other than success.
+func wantNoFailedJobs(t *testing.T, c *client.Client) {
+	t.Helper()
+	resp, err := c.Do(t.Context(), &pb.Request{Op: &pb.Request_ListProblems{ListProblems: new(pb.ListProblemsRequest)}})
+	check(t, err)
+	if failed := resp.GetListProblems().GetFailedJobs(); len(failed) > 0 {
+		t.Errorf("got failed jobs: %v", failed)
+	}
+}
+
+func TestShutdownOfCandidatesIsNoFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newClient(t)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		var candidates sync.WaitGroup
+		for range 2 {
+			candidates.Go(func() {
+				_ = Campaign(ctx, c, "leader", "a:80", func(ctx context.Context, _ client.Token) error {
+					<-ctx.Done()
+					return ctx.Err()
+				})
+			})
+		}
+		candidates.Wait()
+		wantNoFailedJobs(t, c)
+	})
 }
 
 func TestFollowersFindTheLeader(t *testing.T) {

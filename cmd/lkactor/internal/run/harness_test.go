@@ -154,7 +154,7 @@ func (h *harness) run(f *lockFlags, command func(*heldLocks) guard.Result) error
 	h.t.Helper()
 	var held *heldLocks
 	var result guard.Result
-	outcome, err := f.withLocks(h.t.Context(), h.client, f.ttl, io.Discard, func(locks *heldLocks) error {
+	outcome, err := f.withLocks(h.t.Context(), h.client, f.ttl, io.Discard, nil, func(locks *heldLocks) error {
 		held = locks
 		result = command(held)
 		return held.conclude(&f.skip, result)
