@@ -4357,7 +4357,7 @@ type GetStatsResponse_Blocker struct {
 	LongestWaitBehind *durationpb.Duration `protobuf:"bytes,9,opt,name=longest_wait_behind,json=longestWaitBehind,proto3" json:"longest_wait_behind,omitempty"`
 	// The number of holders of lock. A list has one entry for all of them.
 	HolderCount uint32 `protobuf:"varint,10,opt,name=holder_count,json=holderCount,proto3" json:"holder_count,omitempty"`
-	// The number of sessions that wait for lock, directly or through other sessions.
+	// The number of sessions that wait for any of its locks, directly or through other sessions.
 	Blocked uint32 `protobuf:"varint,11,opt,name=blocked,proto3" json:"blocked,omitempty"`
 	// The stored size of lock, as in Lock.
 	Size *uint32 `protobuf:"varint,12,opt,name=size,proto3,oneof" json:"size,omitempty"`

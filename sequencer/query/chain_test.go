@@ -160,9 +160,21 @@ func TestA6_ChainThroughManyNestedJobsIsBounded(t *testing.T) {
 	for i := range maxSurveyed - 1 {
 		f.Acquire(fmt.Sprint("step", i), fmt.Sprint("L", i+1))
 	}
-	if chain := chainOf(f, "job0", access.Local()); !chain.Truncated || chain.Roots != nil || len(chain.Links) != maxChainLinks {
+	chain := chainOf(f, "job0", access.Local())
+	if !chain.Truncated || chain.Roots != nil || len(chain.Links) != maxChainLinks {
 		t.Errorf("got truncated=%v, roots %v and %d links", chain.Truncated, chain.Roots, len(chain.Links))
 	}
+}
+
+func TestA6_BlockedCountsAllLocksOfARoot(t *testing.T) {
+	f := machinetest.NewFleet(t)
+	f.Queue("quiet", 1)
+	f.Sleep(time.Second)
+	f.Acquire("quiet", "busy")
+	for i := range 3 {
+		f.Acquire(fmt.Sprint("job", i), "busy")
+	}
+	machinetest.WantLines(t, statsOf(f, access.Local()).Roots, nameAndBlocked, "quiet quiet 4 false")
 }
 
 func TestA6_StatsListTheOldestWaitsAndTheMostBlocked(t *testing.T) {

@@ -161,6 +161,7 @@ type blocker struct {
 	root    bool                  // it is not waiting for a lock that the user may see
 	hidden  bool                  // it is waiting for a lock that the user may not see
 	waits   []machine.SessionInfo // the result of waitsOf, without the hidden ones
+	queues  []*queue              // those of the locks that it holds
 	waiters int                   // direct waiters only
 	since   lease.Instant         // when the earliest direct waiter began to wait
 	behind  backlog
@@ -284,6 +285,7 @@ func (s *survey) blockerOf(holder *lease.ClientInfo) *blocker {
 
 // credit attributes the direct waiters of q to b, which holds its lock with the given lease.
 func (b *blocker) credit(q *queue, held *lease.Entry) hold {
+	b.queues = append(b.queues, q)
 	b.waiters += q.lock.Waiters
 	b.since = min(b.since, q.behind.since)
 	return hold{blocker: b, queue: q, lease: held}
@@ -354,21 +356,21 @@ func worstRoots(ranked []hold) []hold {
 	others := slices.Clone(ranked[oldest:])
 
 	// Many roots can share the queues behind them. Once counting those has cost as much as a
-	// survey, the length of a root's own queue must do.
-	blocked := make(map[*queue]int)
+	// survey, the direct waiters must do.
+	blocked := make(map[*blocker]int)
 	steps := 0
 	for _, h := range others {
-		q := h.queue
-		blocked[q] = q.lock.Waiters
-		if len(q.upstream) > 0 && steps < maxSurveyed {
+		b := h.blocker
+		blocked[b] = b.waiters
+		if b.behind.chainLength > 1 && steps < maxSurveyed {
 			counted := make(map[*queue]bool)
-			blocked[q] = q.countWaiters(counted)
-			for behind := range counted {
-				steps += len(behind.upstream)
+			blocked[b] = countWaiters(b.queues, counted)
+			for q := range counted {
+				steps += len(q.upstream)
 			}
 		}
 	}
-	slices.SortStableFunc(others, func(a, b hold) int { return blocked[b.queue] - blocked[a.queue] })
+	slices.SortStableFunc(others, func(a, b hold) int { return blocked[b.blocker] - blocked[a.blocker] })
 	chosen := slices.Concat(ranked[:oldest], others[:wire.MaxSummaryItems-oldest])
 	return slices.DeleteFunc(ranked, func(h hold) bool {
 		return !slices.ContainsFunc(chosen, func(c hold) bool { return c.queue == h.queue })
@@ -383,7 +385,7 @@ func (s *survey) root(h hold) *pb.GetStatsResponse_Blocker {
 		HolderCount:       uint32(h.queue.lock.Holders),
 		MinHold:           s.MinHold(b.minHold),
 		DirectWaiters:     uint32(b.waiters),
-		Blocked:           uint32(h.queue.countWaiters(make(map[*queue]bool))),
+		Blocked:           uint32(countWaiters(b.queues, make(map[*queue]bool))),
 		LongestWait:       s.Since(b.since),
 		LongestWaitBehind: s.Since(b.behind.since),
 		ChainLength:       uint32(b.behind.chainLength),
@@ -400,16 +402,14 @@ func (s *survey) root(h hold) *pb.GetStatsResponse_Blocker {
 	return out
 }
 
-// countWaiters returns the total length of q and the queues behind it, apart from those already
-// counted. A session waits for only one lock, so none is counted twice.
-func (q *queue) countWaiters(counted map[*queue]bool) int {
-	if counted[q] {
-		return 0
-	}
-	counted[q] = true
-	n := q.lock.Waiters
-	for _, other := range q.upstream {
-		n += other.countWaiters(counted)
+// countWaiters returns the total length of queues and the queues behind them, apart from those
+// already counted. A session waits for only one lock, so none is counted twice.
+func countWaiters(queues []*queue, counted map[*queue]bool) (n int) {
+	for _, q := range queues {
+		if !counted[q] {
+			counted[q] = true
+			n += q.lock.Waiters + countWaiters(q.upstream, counted)
+		}
 	}
 	return n
 }

@@ -30,10 +30,10 @@ it. Long output is shortened to about 70 lines, unless you add --all or --json.
 Without an argument, list up to 10 root blockers: the sessions that others wait
 for and that are not waiting themselves, not even in a nested job. The one with
 the LONGEST WAIT behind it comes first. BLOCKED counts the sessions that wait
-for its LOCK, directly or through other sessions. If there are more than 10, the
-list has the first 5, and the 5 others with the highest BLOCKED. A lock with
-several holders has one row, which names the root blocker that has held it the
-longest.
+for any of its locks, directly or through other sessions. Of more than 10 root
+blockers, the list has the first 5, and the 5 others with the highest BLOCKED.
+A lock with several holders has one row, which names the root blocker that has
+held it the longest.
 
 A job with --wait 0s is refused instead of queued. A second table therefore
 lists up to 20 leases that have refused jobs. HELD BY THEN is how long a lease
