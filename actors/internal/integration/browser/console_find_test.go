@@ -41,11 +41,12 @@ func TestConsolePagesThroughALongQueue(t *testing.T) {
 	t.Parallel()
 	history := new(past)
 	for i := range 121 {
-		history.job(90, fmt.Sprint("job-", i), "h", "L")
+		history.job(90, fmt.Sprint("job-", i), "h", "L").open.Metadata["lkactor.parents"] = "parent-id"
 	}
 	p := openConsole(t, history.serve(t, server.Config{}).url, "#/lock?name=L")
 	const queue = "[data-key=Queue]"
 	p.awaitText(queue, "Showing 1 to 50 of 120.")
+	p.wantCount(".tags bdi:nth-child(2)", 0) // only the pid, because the parents' IDs tell a reader nothing
 	p.wantText("[data-key=Timeline]", "only the first 10")
 	p.click(".pager a", "Next")
 	p.awaitText(queue, "Showing 51 to 100 of 120.")

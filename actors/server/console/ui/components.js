@@ -1,7 +1,7 @@
 // The building blocks that all pages share. They know nothing about locks or sessions.
 
 import { h } from "../dom.js";
-import { number, timeZone } from "../format.js";
+import { timeZone } from "../format.js";
 
 // Outlines on a grid of 16 by 16.
 const icons = {
@@ -51,9 +51,6 @@ export const card = (title, aside, ...content) =>
 
 /** Returns a line that replaces or follows the content of a card. */
 export const note = (...text) => h("p", { class: "note" }, text);
-
-/** Returns a note such as "Showing 10 of 25." if a list omits some of its items. */
-export const omitted = (shown, total) => total > shown && note(`Showing ${number(shown)} of ${number(total)}.`);
 
 /** Returns a main column and a narrower one, which small screens show one above the other. */
 export const columns = (main, side) =>

@@ -9,7 +9,7 @@ import { muted, none } from "./components.js";
 const maxNameLength = 120;
 const maxInlineMetadata = 3;
 const maxInlineLocks = 3;
-const omittedMetadata = new Set(["host", "login", "reason", "acquired-locks"]);
+const omittedMetadata = new Set(["host", "login", "reason", "acquired-locks", "lkactor.parents"]);
 
 /**
  * Returns untrusted text, isolated so that its writing direction does not affect the text around
