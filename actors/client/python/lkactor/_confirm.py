@@ -74,10 +74,9 @@ async def confirm_now(
     await state.wait_until_forgotten(wait_in_background, released, deadline)
     await repeat_releases(state, released, deadline)
 
-    # This bypasses the session, which ends if the application is interrupted.
-    call = Call("KeepAlive", {"sessionId": state.id, "urgent": True})
     try:
-        result = await state.transport.call(wait_in_background, call, deadline)
+        # This bypasses the session, which ends if the application is interrupted.
+        result = await state.transport.call_with_hints("KeepAlive", {"sessionId": state.id}, {"urgent": True}, deadline)
         listed = leases_by_token(result.response)
         loss = REVOKED_BY_FORCE
     except SessionEndedError:

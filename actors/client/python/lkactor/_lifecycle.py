@@ -198,21 +198,10 @@ class Lifecycle:
                     await state.transport.call(wait_in_background, call, deadline)
             with suppress(errors.Error):
                 await repeat_releases(state, [r for r in requests if r.succeeded and r.releasing], deadline)
-            result = await self._call_close(body, deadline)
+            result = await state.transport.call_with_hints("CloseSession", body, self._outcome.fields(), deadline)
             apply_close(requests, result.response)
         except Exception as e:
             log(logging.WARNING, "session %s could not be closed, and will expire: %r", state.id, e)
-
-    async def _call_close(self, body: Message, deadline: float) -> Result:
-        transport = self._state.transport
-        outcome = self._outcome.fields()
-        try:
-            return await transport.call(wait_in_background, Call("CloseSession", body | outcome), deadline)
-        except errors.Error as e:
-            if not outcome or type(e) is not errors.Error:  # an invalid argument has no subclass
-                raise
-        # A member that has not been upgraded rejects the outcome, but the locks must pass on.
-        return await transport.call(wait_in_background, Call("CloseSession", body), deadline)
 
     def _abandon_calls(self, unused: list[Request]) -> list[Call]:
         """Return the calls that end the unused requests of a session that has ended."""

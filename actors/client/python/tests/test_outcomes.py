@@ -126,6 +126,14 @@ def test_close_is_repeated_without_a_rejected_outcome(sim):
     assert reported(sim) == ["SUCCEEDED", ""]
 
 
+def test_confirmation_is_repeated_without_a_rejected_urgency(sim):
+    sim.script["KeepAlive"] = [Reject("INVALID_ARGUMENT")]
+    with sim.client().lock("a", once="v"):
+        pass
+    assert ["urgent" in body for body in sim.bodies("KeepAlive")] == [True, False]
+    assert sim.bodies("MarkDone")
+
+
 @pytest.mark.parametrize("padding, count", [(0, 8), (4070, 1), (4072, 0)])
 def test_session_names_the_innermost_parents_that_fit(sim, monkeypatch, padding, count):
     parents = [f"f{i}" for i in range(10)]
