@@ -73,7 +73,7 @@ Problems found`, "!good", `!job "export"`)
 	r.explain("--problems --lock C", `"early": 1 time`, "!load")
 	r.explain("--problems --session export", `"export": 5 times`, "!load")
 	r.explain("--problems --session good", "No problems found")
-	r.explain("--problems --json", `"outcome":{"kind":"failed","exit_code":3},"locks":["L"]`, "!succeeded")
+	r.explain("--problems --json", `"outcome":{"kind":"failed","exit_code":3,"locks":["L"]}`, "!succeeded")
 	r.explain("--format svg", "job failed", "load panicked", "job &#34;good&#34; on h1 succeeded")
 }
 
@@ -163,4 +163,36 @@ func TestPictureUsesTheZone(t *testing.T) {
 			t.Errorf("want %q, got %v and\n%s", want, err, &out)
 		}
 	}
+}
+
+func TestWriteAfterLossInAGapGetsNoAllClear(t *testing.T) {
+	r := newRecorder(t)
+	r.begin("stalled", "L")
+	if err := r.member.Stop(); err != nil {
+		t.Fatal(err)
+	}
+	r.now += time.Minute
+	r.begin("healthy", "M") // by now, the lease on L has expired
+	r.member.Start()
+	r.write("other", 1)
+	r.write("other", 1)
+	from := r.wallTime()
+	r.write("M", 1)
+	r.write("L", 1)
+	period := " --from " + from + " --to " + r.wallTime()
+
+	r.explain("--problems --lock M"+period, "No problems found")
+	r.explain("--problems --lock L"+period, "!No problems found", "token 1 of L")
+	r.explain("--problems"+period, "!No problems found", "token 1 of L")
+}
+
+func TestMarkDoneAfterEarlierLossIsNoLateWrite(t *testing.T) {
+	r := newRecorder(t)
+	r.begin("stalled", "L")
+	r.now += time.Hour
+	r.begin("filler", "other")
+	r.finish("filler", nil, 0)
+	from := r.wallTime()
+	r.markDone("monday", 1)
+	r.explain("--problems --from "+from+" --to "+r.wallTime(), "No problems found")
 }
