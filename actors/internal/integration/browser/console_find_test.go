@@ -35,6 +35,14 @@ func TestConsoleSearch(t *testing.T) {
 		p.wantCount("tbody tr", user.guests)
 		p.click("button", "Sign out")
 	}
+
+	p.signIn("viewer:team/")
+	p.awaitText("header", "Sign out")
+	p.visit("#/search?contains=elsewhere")
+	p.awaitText(".heading", "Among your locks, their holders and waiters, and your own sessions.")
+	p.wantText("[data-key=Sessions]", "No matching session is open")
+	p.visit("#/search?contains=+")
+	p.awaitText(".heading", "Among your locks and your own sessions.")
 }
 
 func TestConsolePagesThroughALongQueue(t *testing.T) {
@@ -148,6 +156,7 @@ func TestConsoleSaysWhatRevokingDoesToAWaitingJob(t *testing.T) {
 	history := new(past)
 	history.job(9, "holder", "h", "L")
 	history.job(8, "waiter", "h", "L")
+	history.job(7, "holding-waiter", "h", "K", "L")
 	p := openConsole(t, history.serve(t, server.Config{}).url, sessionPage("waiter", "h"))
 	p.click("main button", "Revoke session")
 	p.awaitText("dialog", "the job stops waiting")
@@ -157,4 +166,10 @@ func TestConsoleSaysWhatRevokingDoesToAWaitingJob(t *testing.T) {
 		t.Errorf("the dialog promises that the job stops: %s", text)
 	}
 	p.audit("revoke-waiter")
+
+	p.visit(sessionPage("holding-waiter", "h"))
+	p.click("main button", "Revoke session")
+	p.awaitText("dialog", "Its queued request is canceled, and its leases are revoked.")
+	p.click("dialog label", "Force")
+	p.awaitText("dialog", "its locks pass on. A live job that has not started yet queues again.")
 }

@@ -49,6 +49,9 @@ func TestConsoleShowsHowJobsEnded(t *testing.T) {
 	p.visit(sessionPage("bad", "h"))
 	p.awaitText(".heading", "bad failed (exit code 3)")
 	p.wantText(recentProblems, "Job failed")
+	p.click("a", "Show all")
+	p.awaitText(".heading", "Only those that concern this session")
+	p.wantCount(".problems li", 1)
 }
 
 func TestConsoleShowsEveryDeadlockThatConcernsAPage(t *testing.T) {

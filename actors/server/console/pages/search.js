@@ -29,7 +29,9 @@ export function view({ user, params }, { locks, sessions }) {
     nextCursor && h("a", { href: href(page, { contains }) }, `Show all ${page}`);
   const noMatch = ({ nextCursor }, text) => (nextCursor ? "No match so far." : text);
   const noSessions = note(noMatch(sessions, "No matching session is open."));
-  const scope = !seesCluster(user) && muted("Among your locks, their holders and waiters, and your own sessions.");
+  // The server lists the sessions of other users only if there is a text to match.
+  const guests = contains && ", their holders and waiters,";
+  const scope = !seesCluster(user) && muted(`Among your locks${guests} and your own sessions.`);
   const history = contains && [" Show the history of ", lockLink(contains), "."];
   const noLocks = note(noMatch(locks, "No matching lock is in use."), history);
   return [
