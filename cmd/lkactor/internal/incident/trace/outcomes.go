@@ -18,6 +18,8 @@ type Outcome struct {
 	Kind     string `json:"kind"`
 	ExitCode uint32 `json:"exit_code,omitzero"`
 	Signal   uint32 `json:"signal,omitzero"`
+	// Locks lists the locks that the job held at its end or had last asked for.
+	Locks []string `json:"locks"`
 
 	value lease.Outcome
 }
@@ -54,7 +56,7 @@ func (e *Event) setOutcome(o lease.Outcome) {
 	if o.Kind == 0 {
 		return
 	}
-	e.Outcome = &Outcome{Kind: outcomeWords[o.Kind].name, ExitCode: o.ExitCode, Signal: o.Signal, value: o}
+	e.Outcome = &Outcome{Kind: outcomeWords[o.Kind].name, ExitCode: o.ExitCode, Signal: o.Signal, Locks: e.Locks, value: o}
 	e.Text = fmt.Sprintf("job %s %s", describeClient(e.session), e.Outcome)
 }
 
