@@ -13,11 +13,11 @@ import (
 	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
+	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 func check(t *testing.T, err error) {
@@ -71,7 +71,9 @@ func TestDocumentShowsTheCode(t *testing.T) {
 // wantNoFailedJobs checks that the service has recorded no outcome other than success.
 func wantNoFailedJobs(t *testing.T, c *client.Client) {
 	t.Helper()
-	resp, err := c.Do(t.Context(), &pb.Request{Op: &pb.Request_ListProblems{ListProblems: new(pb.ListProblemsRequest)}})
+	req := new(client.Request)
+	check(t, protojson.Unmarshal([]byte(`{"listProblems": {}}`), req))
+	resp, err := c.Do(t.Context(), req)
 	check(t, err)
 	if failed := resp.GetListProblems().GetFailedJobs(); len(failed) > 0 {
 		t.Errorf("got failed jobs: %v", failed)
