@@ -53,6 +53,13 @@ func TestWorkReportsItsOutcome(t *testing.T) {
 			<-ctx.Done()
 			return nil
 		}},
+		{"force and release", "LEASE_LOST 0", func(ctx context.Context, g *client.Group, revoke func(bool)) error {
+			revoke(true)
+			ctx, cancel := context.WithCancel(ctx)
+			cancel()
+			_ = g.Lease("a").Release(ctx) // does not wait for the response
+			return nil
+		}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			withSpy(t, func(t *testing.T, s *spy, c *client.Client) {

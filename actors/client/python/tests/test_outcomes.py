@@ -114,6 +114,13 @@ def test_success_counts_the_leases_to_confirm(sim):
     assert sim.bodies("CloseSession")[0]["heldLeases"] == 2
 
 
+def test_loss_that_only_a_late_release_reveals_is_reported(sim):
+    sim.script["Release"] = [Reject("PERMISSION_DENIED")] * 8 + [{"released": False}]
+    with pytest.raises(lkactor.LeaseLostError), sim.client().lock_all(["a", "b"]) as leases:
+        leases["a"].release()
+    assert reported(sim) == ["LEASE_LOST"]
+
+
 def test_lease_without_a_block_has_no_outcome(sim):
     sim.client().acquire("a").release()
     assert reported(sim) == [""]
