@@ -99,6 +99,9 @@ func TestE3_HistoryHasTheEventsOfWatch(t *testing.T) {
 			for _, c := range segments {
 				recorded = append(recorded, c.events...)
 			}
+			for _, e := range found.Events {
+				e.WithoutLease = false // only a search sets it
+			}
 			must(t, compareEvents(found.Events, slices.Concat(segments[0].repeated, recorded)))
 			for _, e := range recorded {
 				if e.Revision > revision { // a lease may have expired between the snapshot and the first stop
@@ -119,7 +122,7 @@ func asWatched(e *pb.Event) *pb.Event {
 		Revision: e.Revision, Type: e.Type, Time: e.Time, Lock: e.Lock, Session: e.Session, Mode: e.Mode, Token: e.Token,
 		Slot: e.Slot, Cause: e.Cause, User: e.User, Cycle: e.Cycle, Key: e.Key, AcceptedToken: e.AcceptedToken,
 		Latest: e.Latest, Once: e.Once, Position: e.Position, Successor: e.Successor,
-		SetSize: e.SetSize, Partial: e.Partial, Size: e.Size,
+		SetSize: e.SetSize, Partial: e.Partial, Size: e.Size, Outcome: e.Outcome, Locks: e.Locks,
 	}
 	// Only the history names the acquire that closed a deadlock, but both name a resize.
 	if e.ClosedBy != nil && e.ClosedBy.Session == nil {
