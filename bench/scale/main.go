@@ -9,6 +9,7 @@
 //	go run ./bench/scale [flags] ttl       # the shortest TTL that survives a member failure
 //	go run ./bench/scale [flags] history   # the size of a day's history, and the cost of questions
 //	go run ./bench/scale [flags] replay    # the speed of replay, on actors and inline
+//	go run ./bench/scale [flags] logs      # the cost of explain and check, compared with replay
 package main
 
 import (
@@ -30,7 +31,8 @@ const concurrency = 512
 
 func main() {
 	n := flag.Uint("n", 0,
-		"number of sessions (default 40000), jobs (1000000), ttl rounds (3), hours of history (24) or replay rounds (7)")
+		"number of sessions (default 40000), jobs (1000000), ttl rounds (3), hours of history (24), replay rounds (7)\n"+
+			"or percent of the logs' sizes (100)")
 	harness.Main(func(ctx context.Context, binary string) (*report.Result, error) {
 		switch strings.Join(flag.Args(), " ") {
 		case "sessions":
@@ -43,8 +45,10 @@ func main() {
 			return longHistory(ctx, binary, time.Duration(cmp.Or(*n, 24))*time.Hour)
 		case "replay":
 			return replaySpeed(ctx, binary, cmp.Or(int(*n), 7))
+		case "logs":
+			return readLogs(ctx, binary, cmp.Or(int(*n), 100))
 		}
-		return nil, errors.New("usage: scale [flags] sessions|jobs|ttl|history|replay")
+		return nil, errors.New("usage: scale [flags] sessions|jobs|ttl|history|replay|logs")
 	})
 }
 

@@ -31,6 +31,7 @@ type Kind string
 // Kinds of problems.
 const (
 	TwoHolders  Kind = "two_holders"
+	Overtaken   Kind = "overtaken"
 	ExpiredUse  Kind = "expired_lease_used"
 	NotHolder   Kind = "not_holder"
 	TokenReused Kind = "token_reused"

@@ -81,7 +81,7 @@ func TestEventsMatchTheState(t *testing.T) {
 	kinds := []plain.Kind{plain.Acquire, plain.Acquire, plain.Acquire, plain.Renew, plain.Release}
 	for seed := range uint64(200) {
 		views := map[string]*plain.Result{"A": {}, "B": {}, "C": {}}
-		p := NewPlain(func(e *Event) {
+		p := NewPlain(Everything, func(e *Event) {
 			v := views[e.Lock]
 			switch e.Kind {
 			case Renewed:
