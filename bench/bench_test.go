@@ -4,6 +4,7 @@
 package bench_test
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"testing"
@@ -19,12 +20,16 @@ var clusterBurst = flag.Int("cluster-burst", 200, "number of jobs in BenchmarkDe
 // another and needs a connection from a pool. Some discover one more table, and so can deadlock. An
 // op is a whole job.
 func BenchmarkDAG(b *testing.B) {
+	jobs := cmp.Or(*jobsFlag, dagJobs)
+	if jobs < 1 {
+		b.Fatal("-jobs must be positive")
+	}
 	for _, store := range stores {
-		b.Run(fmt.Sprintf("store=%s/jobs=%d", store.name, dagJobs), func(b *testing.B) {
+		b.Run(fmt.Sprintf("store=%s/jobs=%d", store.name, jobs), func(b *testing.B) {
 			s := store.start(b)
 			var sum totals
 			for seed := uint64(0); b.Loop(); seed++ {
-				s.runDAG(b, newDAG(dagJobs, dagTables, seed), &sum)
+				s.runDAG(b, newDAG(jobs, dagTables, seed), &sum)
 			}
 			sum.report(b)
 		})
@@ -129,6 +134,23 @@ func BenchmarkPlain(b *testing.B) {
 				})
 			}
 		}
+	}
+}
+
+// BenchmarkNewLocks reports the memory that a replay allocates for each lock in use, including its
+// actor and the stack of its goroutine.
+func BenchmarkNewLocks(b *testing.B) {
+	for _, load := range []string{"held", "contended"} {
+		b.Run("load="+load, func(b *testing.B) {
+			var cost lockCost
+			for b.Loop() {
+				cost = measureNewLocks(b, 20_000, load == "contended")
+			}
+			b.ReportMetric(0, "ns/op") // the garbage collector is off
+			b.ReportMetric(cost.heap+cost.stack, "B/lock")
+			b.ReportMetric(cost.stack, "stack-B/lock")
+			b.ReportMetric(cost.allocs, "allocs/lock")
+		})
 	}
 }
 

@@ -23,8 +23,9 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+var heldLocks = flag.Int("held-locks", 100_000, "Console: the number of held locks, at least 1000")
+
 const (
-	heldLocks = 100_000
 	// consoleInterval is the time between two refreshes of a page, as in the console's poll.js.
 	consoleInterval = 2 * time.Second
 	// pairPeriod is the length of each period in a pair of measurements. It is shorter than
@@ -33,7 +34,7 @@ const (
 )
 
 // BenchmarkConsolePages measures the API calls behind each page of the console, one after another.
-func BenchmarkConsolePages(b *testing.B) { consolePages(b, heldLocks) }
+func BenchmarkConsolePages(b *testing.B) { consolePages(b, *heldLocks) }
 
 // BenchmarkConsoleOverhead measures the throughput that 64 clients lose while all pages of the
 // console are open at once. Each iteration measures two periods, in alternating order: one in which
@@ -41,7 +42,7 @@ func BenchmarkConsolePages(b *testing.B) { consolePages(b, heldLocks) }
 //
 // It reports the cycles lost to one refresh, as a percentage of the cycles that the clients
 // complete in one consoleInterval. It also reports the margin of the 95 % confidence interval.
-func BenchmarkConsoleOverhead(b *testing.B) { consoleOverhead(b, heldLocks) }
+func BenchmarkConsoleOverhead(b *testing.B) { consoleOverhead(b, *heldLocks) }
 
 func consolePages(b *testing.B, locks int) {
 	address, pages := startBusyServer(b, locks)
@@ -155,6 +156,9 @@ func (p consolePage) refresh(b *testing.B, address string) {
 // startBusyServer starts an in-memory server on which sessions hold 100 locks each. Every 20th lock
 // has a waiter, and eight sessions form a wait chain. There are also 1,000 expiries.
 func startBusyServer(b *testing.B, locks int) (address string, pages []consolePage) {
+	if locks < 1000 {
+		b.Fatal("-held-locks must be at least 1000")
+	}
 	engine := startEngine(b, newSystem(b), actors.Config{})
 	send := func(req *pb.Request) *pb.Response {
 		resp, err := engine.Transport().RoundTrip(b.Context(), req)
@@ -228,19 +232,10 @@ func startBusyServer(b *testing.B, locks int) (address string, pages []consolePa
 
 // TestConsoleBenchmarks runs one iteration of each benchmark on a small server.
 func TestConsoleBenchmarks(t *testing.T) {
-	benchtime := flag.Lookup("test.benchtime").Value
-	defer benchtime.Set(benchtime.String())
-	if err := benchtime.Set("1x"); err != nil {
-		t.Fatal(err)
-	}
-	for _, benchmark := range []func(*testing.B, int){consolePages, consoleOverhead} {
-		testing.Benchmark(func(b *testing.B) {
-			b.Cleanup(func() {
-				if b.Failed() {
-					t.Error("a benchmark failed; run with -bench Console to see why")
-				}
-			})
-			benchmark(b, 1000)
-		})
+	output := runBenchmarks(t, "Console", "-held-locks=1000")
+	for _, unit := range []string{"max-ms", "%lost"} {
+		if !strings.Contains(output, unit) {
+			t.Errorf("the output lacks %s:\n%s", unit, output)
+		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -47,13 +48,13 @@ type dagJob struct {
 	finished   atomic.Bool
 }
 
-// newDAG returns the jobs of a random DAG, of which there must be at least dagLayers.
+// newDAG returns the jobs of a random DAG.
 func newDAG(jobs, tables int, seed uint64) []*dagJob {
 	random := rand.New(rand.NewPCG(seed, 0))
 	// A few tables are read, and discovered, much more often than the others.
 	popular := rand.NewZipf(random, 1.1, 8, uint64(tables-1))
 	names := random.Perm(tables) // so that the popular tables do not sort first
-	layerSize := jobs / dagLayers
+	layerSize := (jobs + dagLayers - 1) / dagLayers
 
 	dag := make([]*dagJob, jobs)
 	for i := range dag {
@@ -163,6 +164,15 @@ func (s *service) runDAG(tb testing.TB, dag []*dagJob, sum *totals) {
 	for _, j := range dag {
 		if !j.finished.Load() {
 			tb.Fatalf("%s did not finish", j.name)
+		}
+	}
+}
+
+func TestDAGHonorsTheJobsFlag(t *testing.T) {
+	for _, jobs := range []string{"1", "25"} {
+		output := runBenchmarks(t, "DAG/store=memory", "-jobs", jobs)
+		if !regexp.MustCompile(`/jobs=` + jobs + `\b`).MatchString(output) {
+			t.Errorf("-jobs %s printed:\n%s", jobs, output)
 		}
 	}
 }

@@ -2,7 +2,6 @@ package bench_test
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -46,7 +45,7 @@ func (b burst) String() string { return fmt.Sprintf("jobs=%d/limit=%s", b.jobs, 
 
 // compareBursts measures load. It takes turns with reference, so that a change in the speed of the
 // machine affects both, and reports the ratio of their times per job in the given unit.
-func (s *service) compareBursts(b *testing.B, load, reference burst, unit string) {
+func (s *service) compareBursts(b benchmark, load, reference burst, unit string) {
 	var loadSum, referenceSum totals
 	for seed := uint64(0); b.Loop(); seed++ {
 		s.runBurst(b, load, seed, &loadSum)
@@ -106,21 +105,20 @@ func TestBurstsFinish(t *testing.T) {
 }
 
 func TestMemoryIsReportedPerJobWithoutTheReference(t *testing.T) {
-	benchtime := flag.Lookup("test.benchtime").Value
-	defer benchtime.Set(benchtime.String())
-	if err := benchtime.Set("5x"); err != nil {
-		t.Fatal(err)
-	}
 	s := startInMemory(t)
-	compare := func(jobs, referenceJobs int) testing.BenchmarkResult {
+	compare := func(jobs, referenceJobs int) map[string]float64 {
 		load := burst{jobs: jobs, limit: countLimit, inNameOrder: true}
 		reference := burst{jobs: referenceJobs, limit: countLimit, inNameOrder: true}
-		return testing.Benchmark(func(b *testing.B) { s.compareBursts(b, load, reference, "x") })
+		b := newFakeBenchmark(t, 5)
+		s.compareBursts(b, load, reference, "x")
+		return b.metrics
 	}
 	small := compare(10, 1)
-	for name, got := range map[string]testing.BenchmarkResult{"load": compare(100, 1), "reference": compare(10, 100)} {
-		if got.AllocsPerOp() >= 4*small.AllocsPerOp() || got.AllocedBytesPerOp() >= 4*small.AllocedBytesPerOp() {
-			t.Errorf("a larger %s gave %s, want about %s", name, got.MemString(), small.MemString())
+	for name, got := range map[string]map[string]float64{"load": compare(100, 1), "reference": compare(10, 100)} {
+		for _, unit := range []string{"allocs/op", "B/op"} {
+			if got[unit] >= 4*small[unit] {
+				t.Errorf("a larger %s gave %.0f %s, want about %.0f", name, got[unit], unit, small[unit])
+			}
 		}
 	}
 }

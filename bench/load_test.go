@@ -20,12 +20,19 @@ import (
 )
 
 var (
-	jobsFlag   = flag.Int("jobs", 0, "Scheduler: the number of jobs (default: 2000 in the burst, 4000 with the slow job)")
+	jobsFlag   = flag.Int("jobs", 0, "DAG and Scheduler: the number of jobs (default: 2000, or 4000 with the slow job)")
 	tablesFlag = flag.Int("tables", 100, "Scheduler: the number of tables, of which each job writes one")
 	readsFlag  = flag.Int("reads", 2, "Scheduler: the number of other tables that each job reads")
 	poolFlag   = flag.Int("pool", 0, "the size of the pool, of which each job needs one slot (default: 16 in Scheduler, 32 in Workflow)")
 	capFlag    = flag.Int("cap", 0, "Scheduler: the most jobs that are spawned at once (default: no limit)")
 	workFlag   = flag.Duration("duration", time.Second, "Scheduler: the mean duration of a job's work")
+)
+
+const (
+	defaultPool = 16
+	// arrivalRate is the number of jobs that arrive during the mean duration of the work, unless they
+	// come in a burst. It does not depend on -pool, so that pools can be compared under one load.
+	arrivalRate = defaultPool / 2
 )
 
 // These are multiples of the mean duration of the work.
@@ -36,7 +43,7 @@ const (
 
 // A workload is a set of random jobs, each of which writes a table, reads others and uses a pool.
 type workload struct {
-	// Slow makes the jobs arrive at half the pool's capacity, and one of them take very long.
+	// Slow makes the jobs arrive at arrivalRate, and one of them take very long.
 	// Otherwise they all arrive at once.
 	Slow bool
 
@@ -55,7 +62,7 @@ func workloadFromFlags(slow bool) workload {
 		Jobs:   cmp.Or(*jobsFlag, jobs),
 		Tables: *tablesFlag,
 		Reads:  *readsFlag,
-		Pool:   cmp.Or(*poolFlag, 16),
+		Pool:   cmp.Or(*poolFlag, defaultPool),
 		Cap:    *capFlag,
 		Work:   *workFlag,
 	}
@@ -106,7 +113,7 @@ func (w workload) plan() []*plannedJob {
 		}
 		now += time.Microsecond
 		if w.Slow {
-			now += around(2 * w.Work / time.Duration(w.Pool))
+			now += around(w.Work / arrivalRate)
 		}
 		work := w.Work/5 + around(w.Work*4/5)
 		jobs[i] = &plannedJob{output: tables[0], inputs: tables[1:], timing: timing{arrival: now, work: work}}
@@ -145,7 +152,7 @@ func (f figures) stretched(factor float64) figures {
 }
 
 // report reports f beside the figures of an ideal scheduler.
-func (f figures) report(b *testing.B, ideal figures) {
+func (f figures) report(b benchmark, ideal figures) {
 	b.ReportMetric(0, "ns/op") // real time means nothing here
 	b.ReportMetric(f.Total.Seconds()/ideal.Total.Seconds(), "x-ideal")
 	for suffix, f := range map[string]figures{"": f, "-ideal": ideal} {

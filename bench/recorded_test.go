@@ -27,6 +27,8 @@ var (
 	quotasFlag   = flag.Bool("user-quotas", false, "Workflow: apply the default quotas of a user in an auth file")
 )
 
+const defaultWorkflowPool = 32
+
 // A recordedLoad is overlapping runs of a workflow. A task waits for its parents, shares its inputs,
 // locks its outputs and takes a slot of the pool.
 type recordedLoad struct {
@@ -36,7 +38,7 @@ type recordedLoad struct {
 }
 
 func recordedLoadFromFlags() (recordedLoad, error) {
-	load := recordedLoad{Runs: *runsFlag, Pool: cmp.Or(*poolFlag, 32)}
+	load := recordedLoad{Runs: *runsFlag, Pool: cmp.Or(*poolFlag, defaultWorkflowPool)}
 	if load.Runs < 1 || load.Pool < 1 {
 		return load, errors.New("-runs and -pool must be positive")
 	}
@@ -85,10 +87,11 @@ type plannedTask struct {
 }
 
 // plan returns the tasks of all runs. The runs begin at equal intervals within the ideal time of one.
+// That time is for the default pool, so that pools can be compared under one load.
 func (l recordedLoad) plan() []*plannedTask {
 	var interval time.Duration
 	if l.Runs > 1 {
-		single := recordedLoad{Tasks: l.Tasks, Runs: 1, Pool: l.Pool}
+		single := recordedLoad{Tasks: l.Tasks, Runs: 1, Pool: defaultWorkflowPool}
 		interval = single.ideal().Total / time.Duration(l.Runs)
 	}
 	var all []*plannedTask

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"reflect"
 	"testing"
 	"time"
 )
@@ -91,11 +92,29 @@ func TestBurstKeepsThePoolBusyWhateverItsName(t *testing.T) {
 	}
 }
 
+func TestPoolDoesNotChangeTheWorkload(t *testing.T) {
+	plan := func(pool int) []*plannedJob {
+		return workload{Slow: true, Jobs: 100, Tables: 10, Reads: 2, Pool: pool, Work: time.Second}.plan()
+	}
+	if !reflect.DeepEqual(plan(4), plan(8)) {
+		t.Error("pools of 4 and 8 slots got different jobs")
+	}
+}
+
+func TestPoolDoesNotChangeWhenRunsBegin(t *testing.T) {
+	lastArrival := func(pool int) time.Duration {
+		tasks := recordedLoad{Tasks: generateWorkflow(20), Runs: 2, Pool: pool}.plan()
+		return tasks[len(tasks)-1].arrival
+	}
+	if small, large := lastArrival(4), lastArrival(8); small != large {
+		t.Errorf("the second run begins at %v with 4 slots, and at %v with 8", small, large)
+	}
+}
+
 func TestReportHasTheRatioToTheIdeal(t *testing.T) {
-	result := testing.Benchmark(func(b *testing.B) {
-		figures{Total: 3 * time.Minute}.report(b, figures{Total: 2 * time.Minute})
-	})
-	if got := result.Extra["x-ideal"]; got != 1.5 {
+	b := newFakeBenchmark(t, 1)
+	figures{Total: 3 * time.Minute}.report(b, figures{Total: 2 * time.Minute})
+	if got := b.metrics["x-ideal"]; got != 1.5 {
 		t.Errorf("x-ideal = %v, want 1.5", got)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
-	"testing"
 	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
@@ -31,7 +30,7 @@ type totals struct {
 func (t *totals) nsPerJob() float64 { return float64(t.elapsed) / float64(t.jobs) }
 
 // report replaces the figures of package testing, which are per workflow, with figures per job.
-func (t *totals) report(b *testing.B) {
+func (t *totals) report(b benchmark) {
 	b.ReportMetric(t.nsPerJob(), "ns/op")
 	b.ReportMetric(float64(t.bytes)/float64(t.jobs), "B/op")
 	b.ReportMetric(float64(t.allocs)/float64(t.jobs), "allocs/op")
