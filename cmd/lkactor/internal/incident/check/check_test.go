@@ -148,3 +148,26 @@ func FuzzRun(f *testing.F) {
 		}
 	})
 }
+
+func TestDiagnosisOfQueuesAndDeadlocks(t *testing.T) {
+	const (
+		readerAndWriter = `["acquire",0,"r1","L",60,"shared"]` + "\n" + `["acquire",0,"w","L",60]` + "\n"
+		twoWriters      = `["acquire",0,"w1","L",60]` + "\n" + `["acquire",0,"w2","L",60]` + "\n"
+		firstResults    = `["granted",1,60]` + "\n" + `["queued",1]` + "\n"
+		nearCycle       = twoWriters + `["acquire",0,"x","M",60]` + "\n" + `["acquire",0,"x","L",60]` + "\n"
+		nearResults     = firstResults + `["granted",1,60]` + "\n" + `["queued",2]` + "\n"
+	)
+	for _, test := range []struct{ log, results, want string }{
+		{readerAndWriter + `["acquire",0,"r2","L",60,"shared"]`, firstResults + `["granted",2,60]`, "overtook a writer"},
+		{readerAndWriter + `["acquire",0,"w2","L",60]`, firstResults + `["granted",2,60]`, "two holders"},
+		{twoWriters + `["acquire",0,"r","L",60,"shared"]`, firstResults + `["granted",2,60]`, "two holders"},
+		{twoWriters + `["acquire",0,"x","L",60]`, firstResults + `["deadlock",["x"]]`, "there was no deadlock"},
+		{nearCycle + `["acquire",0,"w1","M",60]`, nearResults + `["queued",1]`, "A deadlock was not detected"},
+		{nearCycle + `["acquire",0,"w1","M",60]`, nearResults + `["deadlock",["w1"]]`, "The wrong clients"},
+	} {
+		report, err := run(t, test.log+"\n-- expect\n"+test.results)
+		if err != nil || len(report.Problems) != 1 || !strings.Contains(report.String(), test.want) {
+			t.Errorf("%s\ngot %v and %v, want %q", test.log, report, err, test.want)
+		}
+	}
+}
