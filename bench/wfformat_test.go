@@ -10,6 +10,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/leasekeeper/lkactor/actors/testutil/texttest"
+	"github.com/leasekeeper/lkactor/actors/usertext"
 )
 
 // maxRuntime keeps the sum of all run times far from an overflow.
@@ -44,7 +47,7 @@ type wfTask struct {
 
 // readWorkflow returns the tasks in a WfFormat file.
 func readWorkflow(path string) ([]recordedTask, error) {
-	data, err := os.ReadFile(path)
+	data, err := usertext.ReadFile(path)
 	if err != nil && !filepath.IsAbs(path) {
 		return nil, fmt.Errorf("%w; go test runs in the package's directory, so give an absolute path", err)
 	}
@@ -180,6 +183,18 @@ func TestParseWorkflow(t *testing.T) {
 	const want = "[{merge [1] [part] [sum] 0s} {split [] [] [part] 1.5s}]"
 	if got := fmt.Sprint(tasks); got != want || err != nil {
 		t.Errorf("got %s and error %v, want %s", got, err, want)
+	}
+}
+
+func TestWorkflowWithByteOrderMark(t *testing.T) {
+	for name, data := range texttest.WindowsForms(exampleWorkflow) {
+		path := filepath.Join(t.TempDir(), "workflow.json")
+		if err := os.WriteFile(path, data, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if tasks, err := readWorkflow(path); len(tasks) != 2 || err != nil {
+			t.Errorf("%s: got %v and error %v, want two tasks", name, tasks, err)
+		}
 	}
 }
 

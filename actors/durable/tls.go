@@ -4,12 +4,12 @@ import (
 	"crypto/tls"
 	"fmt"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync"
 
 	"github.com/leasekeeper/lkactor/actors/certs"
+	"github.com/leasekeeper/lkactor/actors/usertext"
 )
 
 // LoadTLS returns a value for [Cluster.TLS] from a member's folder in the output of "lkactor
@@ -60,7 +60,7 @@ func readTLS(dir string) (*tls.Config, error) {
 	var files []certs.File
 	for _, name := range []string{certs.CAFile, certs.CertFile, certs.KeyFile} {
 		path := filepath.Join(dir, name)
-		data, err := os.ReadFile(path)
+		data, err := usertext.ReadFile(path)
 		if err != nil {
 			return nil, err
 		}

@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/leasekeeper/lkactor/actors/certs"
+	"github.com/leasekeeper/lkactor/actors/usertext"
 )
 
 // This file builds a Config from the LKACTOR_* variables and a command's flags, so that programs
@@ -48,6 +49,11 @@ func ConfigFromEnv(flags Flags) (Config, error) {
 		cert:       flagOrVariable("--cert", flags.Cert, "LKACTOR_CERT"),
 		key:        flagOrVariable("--key", flags.Key, "LKACTOR_KEY"),
 		apiKeyFile: flagOrVariable("--api-key-file", flags.APIKeyFile, "LKACTOR_API_KEY_FILE"),
+	}
+	for _, s := range []setting{server, files.ca, files.cert, files.key, files.apiKeyFile} {
+		if err := usertext.CheckSetting(s.source, s.value); err != nil {
+			return Config{}, fmt.Errorf("%w: %w", ErrInvalidArgument, err)
+		}
 	}
 	if files.cert.value != "" && files.key.value == "" {
 		keySource := files.key.source
@@ -134,7 +140,7 @@ func (f *credentialFiles) load(selected func(path string) bool) error {
 }
 
 func (f *credentialFiles) loadCA() error {
-	text, err := os.ReadFile(f.ca.value)
+	text, err := usertext.ReadFile(f.ca.value)
 	if err != nil {
 		return fmt.Errorf("%s: %w", f.ca.source, err)
 	}
@@ -147,7 +153,15 @@ func (f *credentialFiles) loadCA() error {
 }
 
 func (f *credentialFiles) loadCertificate() error {
-	pair, err := tls.LoadX509KeyPair(f.cert.value, f.key.value)
+	cert, err := usertext.ReadFile(f.cert.value)
+	if err != nil {
+		return fmt.Errorf("%s and %s: %w", f.cert.source, f.key.source, err)
+	}
+	key, err := usertext.ReadFile(f.key.value)
+	if err != nil {
+		return fmt.Errorf("%s and %s: %w", f.cert.source, f.key.source, err)
+	}
+	pair, err := tls.X509KeyPair(cert, key)
 	if err != nil {
 		return fmt.Errorf("%s and %s: %w", f.cert.source, f.key.source, err)
 	}
@@ -156,7 +170,7 @@ func (f *credentialFiles) loadCertificate() error {
 }
 
 func (f *credentialFiles) loadAPIKey() error {
-	text, err := os.ReadFile(f.apiKeyFile.value)
+	text, err := usertext.ReadFile(f.apiKeyFile.value)
 	if err != nil {
 		return fmt.Errorf("%s: %w", f.apiKeyFile.source, err)
 	}

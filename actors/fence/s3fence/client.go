@@ -15,6 +15,8 @@ import (
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"github.com/leasekeeper/lkactor/actors/usertext"
 )
 
 // roleTimeout limits each request for role credentials. Outside EC2, packets to the instance
@@ -34,6 +36,9 @@ var stallTimeout = time.Minute
 //
 // The client abandons a connection that makes no progress for a minute.
 func NewClient(ctx context.Context) (*minio.Client, error) {
+	if err := usertext.CheckEnvironment("AWS_"); err != nil {
+		return nil, err
+	}
 	endpoint := cmp.Or(os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com")
 	u, err := url.Parse(endpoint)
 	if err != nil || !validEndpoint(u) {
@@ -55,7 +60,7 @@ func NewClient(ctx context.Context) (*minio.Client, error) {
 		return progressConn{conn, timeout}, nil
 	}
 	if file := os.Getenv("AWS_CA_BUNDLE"); file != "" && secure {
-		pem, err := os.ReadFile(file)
+		pem, err := usertext.ReadFile(file)
 		if err != nil {
 			return nil, fmt.Errorf("AWS_CA_BUNDLE: %w", err)
 		}

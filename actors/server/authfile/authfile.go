@@ -15,6 +15,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"regexp"
 	"strings"
 	"unicode"
 
@@ -22,6 +23,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/server"
+	"github.com/leasekeeper/lkactor/actors/usertext"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 )
 
@@ -121,6 +123,13 @@ func looksComplete(doc *yaml.Node) bool {
 
 // parseYAML returns the only document in data. If there is none, it returns an empty mapping.
 func parseYAML(data []byte) (*yaml.Node, error) {
+	data, err := usertext.Decode(data)
+	if err != nil {
+		return nil, err
+	}
+	// The parser takes CRLF for two line breaks when it assigns comments to entries.
+	data = bytes.ReplaceAll(data, []byte("\r\n"), []byte("\n"))
+
 	doc := &yaml.Node{Kind: yaml.DocumentNode, Content: []*yaml.Node{{Kind: yaml.MappingNode}}}
 	decoder := yaml.NewDecoder(bytes.NewReader(data))
 	if err := decoder.Decode(doc); err != nil && err != io.EOF {
@@ -243,6 +252,10 @@ func setRole(user *server.User, prefix string, value *yaml.Node) error {
 	return nil
 }
 
+// ambiguousNumber matches the numbers that YAML would truncate or read as octal: 5.000 would be 5,
+// and 0100 would be 64.
+var ambiguousNumber = regexp.MustCompile(`\.|[eE]-|^[-+]?0[0-9_]`)
+
 func setLimit(q *access.Quota, name string, value *yaml.Node) error {
 	limits := map[string]any{
 		"sessions":           &q.Sessions,
@@ -258,11 +271,17 @@ func setLimit(q *access.Quota, name string, value *yaml.Node) error {
 		return fmt.Errorf("unknown quota %q: use sessions, leases, leases_per_session, watches, stored_bytes, "+
 			"in_flight or max_ttl", name)
 	}
-	if err := value.Decode(limit); err != nil {
-		if name == "max_ttl" {
-			return errors.New("quota max_ttl must be a duration, such as 10m")
-		}
-		return fmt.Errorf("quota %s must be an integer", name)
+	if value.Alias != nil {
+		value = value.Alias
+	}
+	err := value.Decode(limit)
+	isDuration := name == "max_ttl"
+	switch {
+	case isDuration && err != nil:
+		return fmt.Errorf("quota max_ttl must be a duration, such as 10m, but is %.32q", value.Value)
+	case !isDuration && (err != nil || ambiguousNumber.MatchString(value.Value)):
+		return fmt.Errorf("quota %s must be an integer without separators or leading zeros, but is %.32q",
+			name, value.Value)
 	}
 	return access.ValidateQuota(*q)
 }

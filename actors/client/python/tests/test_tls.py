@@ -75,3 +75,19 @@ def test_plaintext_only_on_loopback():
 @pytest.mark.parametrize("address", ["host", "http://host:1", "a:1,", "a:99999"])
 def test_invalid_address(address):
     pytest.raises(ValueError, lkactor.Client, address).match("host:port")
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be"])
+def test_credentials_saved_on_windows(secure, encoding):
+    for name in "server.pem", "job.pem", "job.key", "api.key":
+        Path(f"windows-{name}").write_text("\ufeff" + Path(name).read_text(), encoding=encoding, newline="\r\n")
+    assert token(lkactor.Client(ca="windows-server.pem", api_key_file="windows-api.key"), "a") == 1
+    assert token(lkactor.Client(cert="windows-job.pem", key="windows-job.key"), "a") == 2
+
+
+@pytest.mark.parametrize("name", ["server", "ca", "cert", "key", "api_key_file"])
+def test_setting_with_carriage_return_is_rejected(monkeypatch, name):
+    pytest.raises(ValueError, lkactor.Client, **{name: "localhost:1\r"}).match(f"^{name} ends in a carriage return")
+    variable = f"LKACTOR_{name.upper()}"
+    monkeypatch.setenv(variable, "localhost:1\r")
+    pytest.raises(ValueError, lkactor.Client).match(f"^{variable} ends in a carriage return")

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -48,7 +49,11 @@ func Run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	// error.
 	started := false
 	root := newRoot()
-	root.PersistentPreRun = func(*cobra.Command, []string) { started = true }
+	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
+		err := cli.CheckSettings(cmd, args)
+		started = err == nil
+		return err
+	}
 	root.SetArgs(args)
 	root.SetIn(stdin)
 	out := &cli.Output{Writer: stdout}
@@ -59,6 +64,8 @@ func Run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 		err = errors.New("no command")
 	}
 	if err != nil && !started {
+		// A carriage return may be the reason why a flag could not be parsed.
+		err = cmp.Or(cli.CheckSettings(cmd, args), err)
 		// Cobra indents its suggestions with a tab, which would be escaped like any control character.
 		err = errors.New(strings.ReplaceAll(err.Error(), "\n\t", "\n  "))
 		err = &cli.UsageError{Err: err, Path: cmd.CommandPath()}

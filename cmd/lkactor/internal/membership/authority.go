@@ -11,9 +11,10 @@ import (
 	"encoding/pem"
 	"fmt"
 	"net"
-	"os"
 	"slices"
 	"time"
+
+	"github.com/leasekeeper/lkactor/actors/usertext"
 )
 
 // This file creates the CAs and certificates that "lkactor cluster init" and "update" write.
@@ -53,11 +54,11 @@ func newAuthority(name string) (*authority, error) {
 
 // readAuthority reads base.pem and base.key.
 func readAuthority(base string) (*authority, error) {
-	bundle, err := os.ReadFile(base + ".pem")
+	bundle, err := usertext.ReadFile(base + ".pem")
 	if err != nil {
 		return nil, err
 	}
-	key, err := os.ReadFile(base + ".key")
+	key, err := usertext.ReadFile(base + ".key")
 	if err != nil {
 		return nil, err
 	}

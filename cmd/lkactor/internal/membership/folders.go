@@ -16,6 +16,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/certs"
 	"github.com/leasekeeper/lkactor/actors/server/authfile"
+	"github.com/leasekeeper/lkactor/actors/usertext"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 )
@@ -134,7 +135,7 @@ func createSetup(dir string, members []member, sharedName string) (s *setup, err
 // readSetup reads the admin's folder in dir.
 func readSetup(dir string) (*setup, error) {
 	s := &setup{dir: dir}
-	list, err := os.ReadFile(s.adminPath(membersFile))
+	list, err := usertext.ReadFile(s.adminPath(membersFile))
 	if err != nil {
 		return nil, fmt.Errorf("%w; name a directory that 'lkactor cluster init' has created", err)
 	}
@@ -150,7 +151,7 @@ func readSetup(dir string) (*setup, error) {
 	if err := checkSharedName(s.sharedName, s.members); err != nil {
 		return nil, fmt.Errorf("%s: %w", s.adminPath(sharedNameFile), err)
 	}
-	s.auth, err = os.ReadFile(s.adminPath(authFile))
+	s.auth, err = usertext.ReadFile(s.adminPath(authFile))
 	if err != nil {
 		return nil, err
 	}
@@ -265,7 +266,7 @@ func (s *setup) memberEnvironment(m member, old string) []byte {
 	}
 	for line := range strings.Lines(old) {
 		if !listVariable().MatchString(line) {
-			lines = append(lines, strings.TrimSuffix(line, "\n"))
+			lines = append(lines, strings.TrimRight(line, "\r\n"))
 		}
 	}
 	return []byte(strings.Join(lines, "\n") + "\n")
@@ -300,9 +301,9 @@ func shellQuote(text string) string {
 	return cli.ShellQuote(text)
 }
 
-// readIfExists is like os.ReadFile, but returns nil for a missing file.
+// readIfExists is like usertext.ReadFile, but returns nil for a missing file.
 func readIfExists(path string) ([]byte, error) {
-	data, err := os.ReadFile(path)
+	data, err := usertext.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/usertext"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 )
 
@@ -90,7 +91,7 @@ func (r *reloader) run(ctx context.Context, signals <-chan os.Signal, logger *sl
 func (s *setting) reload(force bool) (applied bool, err error) {
 	contents := make([][]byte, len(s.paths))
 	for i, path := range s.paths {
-		contents[i], err = os.ReadFile(path)
+		contents[i], err = usertext.ReadFile(path)
 		if err != nil {
 			return false, err
 		}
