@@ -1,6 +1,6 @@
-// Package usertext reads the files and checks the settings that users write, so that Windows
-// encodings and line endings are never misread. The package is plumbing, with no compatibility
-// promise.
+// Package usertext is the part of the clients, the server and the lkactor command that reads the
+// files and checks the settings that users write, possibly with Windows encodings and line endings.
+// The package is plumbing, with no compatibility promise.
 package usertext
 
 import (

@@ -280,7 +280,7 @@ func setLimit(q *access.Quota, name string, value *yaml.Node) error {
 	case isDuration && err != nil:
 		return fmt.Errorf("quota max_ttl must be a duration, such as 10m, but is %.32q", value.Value)
 	case !isDuration && (err != nil || ambiguousNumber.MatchString(value.Value)):
-		return fmt.Errorf("quota %s must be an integer without separators or leading zeros, but is %.32q",
+		return fmt.Errorf("quota %s must be an integer without quotes, separators or leading zeros, but is %.32q",
 			name, value.Value)
 	}
 	return access.ValidateQuota(*q)

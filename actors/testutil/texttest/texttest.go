@@ -1,4 +1,5 @@
-// Package texttest encodes test files as Windows programs save them.
+// Package texttest encodes files for lkactor's own tests as Windows programs save them. The package
+// is plumbing, with no compatibility promise.
 package texttest
 
 import (
