@@ -20,7 +20,7 @@ type SyntaxError = oplog.SyntaxError
 // ReplayArray runs a plain operation log against a fresh lock service, as "lkactor replay" does.
 // The log is a JSON array of operations such as ["acquire", 0, "etl-a", "exports/daily", 30], with
 // times in whole seconds. ReplayArray returns a compact JSON array with one result for each
-// operation. See docs/guides/replay.md.
+// operation. The text is UTF-8, or UTF-16 with a byte order mark. See docs/guides/replay.md.
 //
 // The service runs on actors in system, or without actors if system is nil. The results are the
 // same. Calls share no state, so they may run concurrently, also in one system.
@@ -32,7 +32,7 @@ type SyntaxError = oplog.SyntaxError
 //
 // Use [ReplayLines] for a log that does not fit in memory.
 func ReplayArray(ctx context.Context, system *actor.ActorSystem, log []byte) ([]byte, error) {
-	decoder := oplog.NewDecoder(bytes.NewReader(log), "log", oplog.Array)
+	decoder := oplog.NewDecoder(oplog.DecodeText(bytes.NewReader(log)), "log", oplog.Array)
 	out := []byte{'['}
 	write := func(results []plain.Result) error {
 		for i := range results {
@@ -57,7 +57,7 @@ func ReplayArray(ctx context.Context, system *actor.ActorSystem, log []byte) ([]
 // ctx or an actor. At a line that is not JSON, it returns a [*SyntaxError] after writing the
 // results so far. The actors stop shortly after it returns.
 func ReplayLines(ctx context.Context, system *actor.ActorSystem, log io.Reader, results io.Writer) error {
-	decoder := oplog.NewDecoder(log, "log", oplog.Lines)
+	decoder := oplog.NewDecoder(oplog.DecodeText(log), "log", oplog.Lines)
 	out := bufio.NewWriter(results)
 	write := func(batch []plain.Result) error {
 		for i := range batch {

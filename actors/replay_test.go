@@ -59,3 +59,11 @@ func TestReplayLinesWritesResultsUpToASyntaxError(t *testing.T) {
 		t.Errorf("got results %q, want %q", got, want)
 	}
 }
+
+func TestReplayLinesSkipsAByteOrderMark(t *testing.T) {
+	var results strings.Builder
+	err := actors.ReplayLines(t.Context(), nil, strings.NewReader("\ufeff"+`["acquire",0,"a","L",30]`), &results)
+	if want := `["granted",1,30]` + "\n"; err != nil || results.String() != want {
+		t.Errorf("got %q and the error %v, want %q", &results, err, want)
+	}
+}

@@ -138,6 +138,9 @@ func readLines(in io.Reader, cluster string, visit func(*line) error) (err error
 		return err
 	}
 	lines := newLineScanner(content)
+	for lines.Scan() && len(lines.Bytes()) == 0 {
+		number++
+	}
 	if err := checkHeader(lines, cluster); err != nil {
 		return err
 	}
@@ -145,6 +148,9 @@ func readLines(in io.Reader, cluster string, visit func(*line) error) (err error
 	var l line
 	for number++; lines.Scan(); number++ {
 		l = line{number: number, text: lines.Bytes()}
+		if len(l.text) == 0 {
+			continue
+		}
 		var ok bool
 		if l.head, ok = parseHead(l.text); !ok {
 			e, err := l.decode()
@@ -160,15 +166,20 @@ func readLines(in io.Reader, cluster string, visit func(*line) error) (err error
 	return lines.Err()
 }
 
-// newLineScanner returns a scanner that fails with errIncomplete at a line without a newline.
+// newLineScanner returns a scanner that trims the white space around each line, which an editor may
+// have added. It fails with errIncomplete at a line without a newline.
 func newLineScanner(in io.Reader) *bufio.Scanner {
 	lines := bufio.NewScanner(in)
 	lines.Buffer(make([]byte, 64<<10), maxLineBytes)
 	lines.Split(func(data []byte, atEOF bool) (int, []byte, error) {
 		if text, _, ok := bytes.Cut(data, []byte("\n")); ok {
-			return len(text) + 1, text, nil
+			trimmed := bytes.TrimSpace(text)
+			if trimmed == nil {
+				trimmed = text[:0] // a nil token would not count as a line
+			}
+			return len(text) + 1, trimmed, nil
 		}
-		if atEOF && len(data) > 0 {
+		if atEOF && len(bytes.TrimSpace(data)) > 0 {
 			return 0, nil, errIncomplete
 		}
 		return 0, nil, nil
@@ -176,8 +187,9 @@ func newLineScanner(in io.Reader) *bufio.Scanner {
 	return lines
 }
 
+// checkHeader checks the line that was scanned last.
 func checkHeader(lines *bufio.Scanner, cluster string) error {
-	if !lines.Scan() && lines.Err() != nil {
+	if len(lines.Bytes()) == 0 && lines.Err() != nil {
 		return lines.Err()
 	}
 	found, err := ParseHeader(lines.Bytes())

@@ -4,15 +4,36 @@ import (
 	"bufio"
 	"bytes"
 	"io"
+	"regexp"
+	"sync"
+	"unicode/utf8"
 
 	"github.com/go-json-experiment/json/jsontext"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+
+	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
-// Detect returns the format of a log, and a reader for the whole log.
+// DecodeText returns the text of r as UTF-8 without a byte order mark. The input is UTF-8, or
+// UTF-16 with such a mark. Invalid UTF-8 is passed on, because it invalidates only one operation
+// (O10). DecodeText waits for the first byte, and the returned reader reports any read error.
+func DecodeText(r io.Reader) io.Reader {
+	l := &lookahead{in: bufio.NewReader(r)}
+	// A transform.Reader returns only 4 KiB at a time, which would cut a replay's batches short.
+	if !l.skipTo(func(byte) bool { return true }) || l.last() < utf8.RuneSelf {
+		return l
+	}
+	return transform.NewReader(l, unicode.BOMOverride(transform.Nop))
+}
+
+// Detect returns the format of a log or of a file of results, and a reader for all of it.
 //
-// The format is [Lines] only if the first line is a complete array and more text follows, so every
-// valid [Array] log keeps its meaning. If the first line could be an operation, Detect therefore
-// waits for the start of the second. The returned reader reports any read error.
+// The format is [Lines] if the first line begins like an operation, a result or a record, or is a
+// JSON value other than an array. Detect then does not wait for the second line, so that a program
+// can wait for its first result. Any other array on the first line is the whole log, unless more
+// text follows and the array could be an invalid operation. The returned reader reports any read
+// error.
 func Detect(r io.Reader) (Format, io.Reader) {
 	l := &lookahead{in: bufio.NewReader(r)}
 	format := Array
@@ -29,20 +50,35 @@ type lookahead struct {
 	err  error
 }
 
+// entryPrefix matches the start of an object, or of an array with a name and a number.
+var entryPrefix = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^(\{\s*"|\[\s*"\w+"\s*,\s*[-\d])`)
+})
+
 func (l *lookahead) isLines() bool {
 	isText := func(c byte) bool { return !isSpace(c) }
-	if !l.skipTo(isText) || l.last() != '[' {
+	if !l.skipTo(isText) {
 		return false
 	}
 	start := len(l.seen) - 1
-	// A log on a single line can be huge, and no operation is empty or begins with another array.
-	if !l.skipTo(isText) || l.last() == '[' || l.last() == ']' || bytes.IndexByte(l.seen[start:], '\n') >= 0 {
-		return false
+	isArray := l.last() == '['
+	if isArray {
+		// A log on a single line can be huge, and no operation is empty or begins with another array.
+		if !l.skipTo(isText) || l.last() == '[' || l.last() == ']' || bytes.IndexByte(l.seen[start:], '\n') >= 0 {
+			return false
+		}
 	}
-	if !l.skipTo(func(c byte) bool { return c == '\n' }) {
+	l.skipTo(func(c byte) bool { return c == '\n' }) // the last line may have no newline
+	line := l.seen[start:]
+	switch {
+	case entryPrefix().Match(line):
+		return true
+	case !jsontext.Value(line).IsValid(jsonOptions...):
 		return false
+	case !isArray, parseKind(firstElements(string(line))[0]) != plain.Invalid:
+		return true
 	}
-	return jsontext.Value(l.seen[start:]).IsValid(jsonOptions...) && l.skipTo(isText)
+	return l.err == nil && l.skipTo(isText)
 }
 
 // skipTo reads up to and including the next byte that matches, and reports whether it found one.

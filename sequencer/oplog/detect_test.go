@@ -19,13 +19,22 @@ func TestDetect(t *testing.T) {
 		{op + "\n[", Lines, true},
 		{"\n " + op + "\r\n\n" + op, Lines, true},
 		{"[]\n" + op, Array, true},
-		{op + "\n \n", Array, false}, // a valid array of three invalid operations
-		{op, Array, false},
+		{op + "\n", Lines, true},
+		{op, Lines, false},
+		{`["status","0"]` + "\n", Lines, true},
+		{`["status",0,]` + "\n", Lines, true},
+		{`["granted",1,30]` + "\n", Lines, true},
+		{`{"op":[` + "\n", Lines, true},
+		{`"ok"` + "\n", Lines, true},
+		{`["ok",null]` + "\n", Array, false},
+		{`["ok",null]` + "\n[", Lines, true},
+		{`[{"op":` + op + "}]\n", Array, false},
+		{"name,time\n", Array, true},
 		{"", Array, false},
 		{"[[", Array, true},
 		{"[\n1", Array, true},
 		{`["status",` + "\n", Array, true},
-		{"{", Array, true},
+		{"{\n", Array, true},
 	} {
 		format, log := Detect(io.MultiReader(strings.NewReader(test.log), iotest.ErrReader(failure)))
 		if decided := log.(*lookahead).err == nil; format != test.want || decided != test.decided {
@@ -33,6 +42,23 @@ func TestDetect(t *testing.T) {
 		}
 		if text, err := io.ReadAll(log); string(text) != test.log || err != failure {
 			t.Errorf("%q: read %q and the error %v", test.log, text, err)
+		}
+	}
+}
+
+func TestDecodeText(t *testing.T) {
+	failure := errors.New("failure")
+	for input, want := range map[string]string{
+		"":                      "",
+		"[\xfc]":                "[\xfc]",
+		"\xfc[]":                "\xfc[]",
+		"\ufeff[\xfc]":          "[\xfc]",
+		"\xff\xfe[\x00\xfc\x00": "[ü",
+		"\xfe\xff\x00[\x00\xfc": "[ü",
+	} {
+		text, err := io.ReadAll(DecodeText(io.MultiReader(strings.NewReader(input), iotest.ErrReader(failure))))
+		if string(text) != want || err != failure {
+			t.Errorf("%q: read %q and the error %v, want %q", input, text, err, want)
 		}
 	}
 }

@@ -225,10 +225,13 @@ func unquote(text string) (s, problem string) {
 		return s, ""
 	}
 	unquoted, err := jsontext.AppendUnquote(nil, text)
-	if err != nil {
-		return "", "is not valid Unicode"
+	switch {
+	case err == nil:
+		return string(unquoted), ""
+	case !utf8.ValidString(text):
+		return "", "is not valid UTF-8"
 	}
-	return string(unquoted), ""
+	return "", "is not valid Unicode"
 }
 
 // isVerbatim reports whether s is printable ASCII that needs no escapes in JSON. Most strings are,

@@ -125,19 +125,12 @@ func (d *Decoder) truncated() error {
 func (d *Decoder) unexpected(at int64, want string) *SyntaxError {
 	e := d.errorAt(at, want, "")
 	rest := d.src.from(at)
-	atStart := e.Line == 1 && e.Column == 1
 	// Only one byte is examined, because the rest of a character may not have arrived yet.
 	switch {
 	case len(rest) == 0:
 		e.found = "the end of the input"
 	case rest[0] < utf8.RuneSelf:
 		e.found = strconv.QuoteRune(rune(rest[0]))
-	case atStart && rest[0] == 0xef:
-		e.found = "a byte order mark"
-		e.advice = "save the file without one"
-	case atStart && rest[0] >= 0xfe:
-		e.found = "a UTF-16 byte order mark"
-		e.advice = "save the file as UTF-8"
 	default:
 		e.found = fmt.Sprintf("byte %#x", rest[0])
 	}

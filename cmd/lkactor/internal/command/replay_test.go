@@ -40,6 +40,8 @@ func TestRunMatchesReplay(t *testing.T) {
 	const inspect = `["inspect",0,"L"]`
 	logs := map[string]string{
 		"empty array":        "[]",
+		"byte order mark":    "\ufeff[" + inspect + "]",
+		"UTF-16":             "\xff\xfe[\x001\x00]\x00",
 		"invalid operations": `[1, [], ["lock", 0], ["acquire", 0, "a", "L", 0], ["read", 0, "\ud800", "k"]]`,
 		"several batches":    "[" + strings.Repeat(inspect+",", 5000) + inspect + "]",
 	}
@@ -71,7 +73,6 @@ func TestRunFailsLikeReplay(t *testing.T) {
 	for name, log := range map[string]string{
 		"empty input":      "",
 		"object":           `{"ops": []}`,
-		"byte order mark":  "\ufeff[]",
 		"truncated":        `[["acquire", 0, "a", "L", 5], ["release", 1`,
 		"trailing comma":   "[\n[\"inspect\", 0, \"L\"],\n]",
 		"invalid escape":   `[["inspect", 0, "\x"]]`,

@@ -7,6 +7,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	logcheck "github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/check"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/progress"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
 )
 
@@ -56,7 +57,14 @@ func (f *checkFlags) run(cmd *cobra.Command, args []string) error {
 		defer closeResults()
 	}
 
+	status := progress.New(cmd.ErrOrStderr())
+	log.Progress = func() {
+		if status.IsDue() {
+			status.ShowLog(log.Operations, log.Fraction())
+		}
+	}
 	report, err := logcheck.Run(cmd.Context(), log, results)
+	status.Clear()
 	if err != nil {
 		return logError(cmd, err)
 	}

@@ -80,6 +80,15 @@ func (f *explainFlags) period(log *trace.Log) (start, end trace.Time) {
 	return start, end
 }
 
+// searched returns the fraction of the period that has been searched, or 0 if that is unknown.
+func (f *explainFlags) searched(log *trace.Log) float64 {
+	start, end := f.period(log)
+	if !start.Valid || !end.Valid || !end.Wall.After(start.Wall) {
+		return log.Fraction()
+	}
+	return float64(log.Last.Wall.Sub(start.Wall)) / float64(end.Wall.Sub(start.Wall))
+}
+
 // covered returns the part of the requested period that log, which has been read, covers. If there
 // is none, start is after end.
 func (f *explainFlags) covered(log *trace.Log) (start, end trace.Time) {

@@ -6,15 +6,14 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"runtime/debug"
-	"strings"
 
 	"github.com/asynkron/protoactor-go/actor"
 	"github.com/go-json-experiment/json/jsontext"
 	"github.com/spf13/cobra"
 
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/progress"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/history"
@@ -25,12 +24,11 @@ import (
 const replayHelp = `Run the operation log in FILE, or on standard input, against a fresh lock
 service, and print the result of every operation in order. On a terminal, each
 operation is shown next to its result, and an invalid one with the reason.
+Otherwise the reason for the first invalid operation goes to standard error.
 
 A log is a JSON array of operations, or has one operation per line. The results
-have the same format. Unless the file ends in .ndjson or .jsonl, replay tells
-them apart by the second line. So pass --format lines for a single operation, or
-to get the first result at once. An operation may be up to 16 MiB long and
-10,000 levels deep.
+have the same format. The text is UTF-8, or UTF-16 with a byte order mark. An
+operation may be up to 16 MiB long and 10,000 levels deep.
 
 The exit code is 2 if the command line is invalid or the log is unreadable. The
 results before the error have then been printed.`
@@ -135,29 +133,37 @@ func (r *replayFlags) replayPlain(cmd *cobra.Command, in *cli.Input, system *act
 
 	var (
 		clock    ClockCheck
-		anyValid bool // at least one entry was an operation
+		validity validityCheck
 		written  int64
 	)
 	read := func(ops []plain.Operation) (int, error) {
 		n, err := decode(ops)
 		for i := range ops[:n] {
 			clock.Observe(&ops[i])
-			if !ops[i].Untimed {
-				anyValid = true
-			}
+			validity.observe(&ops[i])
 		}
 		return n, err
 	}
+	status := progress.New(cmd.ErrOrStderr())
+	printsToTerminal := cli.IsTerminal(cmd.OutOrStdout())
 	write := func(results []plain.Result) error {
 		written += int64(len(results))
 		err := out.Write(results)
 		if err != nil {
 			in.Close() // a read may be waiting for more input
 		}
+		if !printsToTerminal && status.IsDue() {
+			status.ShowLog(written, in.Fraction())
+		}
 		return err
 	}
 
 	err := sequencer.Replay(ctx, system, read, write)
+	status.Clear()
+	// The warnings are deferred so that they follow the end of the last result.
+	if warning := validity.warning(in.Name); warning != "" && !paired && err == nil {
+		defer cli.PrintLine(cmd.ErrOrStderr(), "lkactor: "+warning)
+	}
 	if warning := clock.Warning(in.Name); warning != "" {
 		defer cli.PrintLine(cmd.ErrOrStderr(), "lkactor: "+warning)
 	}
@@ -172,11 +178,14 @@ func (r *replayFlags) replayPlain(cmd *cobra.Command, in *cli.Input, system *act
 	case err != nil:
 		abortErr := out.Abort()
 		return errors.Join(err, abortErr)
-	case written > 0 && !anyValid:
-		// This is deferred so that it follows the end of the last result.
-		defer cli.PrintLine(cmd.ErrOrStderr(), fmt.Sprintf("lkactor: %s, read as %v, has no operations; "+
-			"check --format and that the timestamps are integers, or use 'lkactor check' for a log with "+
-			"recorded results", in.Name, format))
+	case written > 0 && !validity.anyTimed:
+		problem := fmt.Sprintf("%s, read as %v, has no operations; check --format and that the timestamps are "+
+			"integers, or use 'lkactor check' for a log with recorded results", in.Name, format)
+		if format == oplog.Lines && r.format == "" {
+			// Any JSON on a single line passes for this format, so the input is probably not a log.
+			return errors.Join(errors.New(problem), out.Close())
+		}
+		defer cli.PrintLine(cmd.ErrOrStderr(), "lkactor: "+problem)
 	}
 	return out.Close()
 }
@@ -234,13 +243,10 @@ func (f *formatFlag) Set(text string) error {
 }
 
 // of returns the format that the flag names, and a reader for the log. If the flag is unset, the
-// file name or the content determines the format.
+// content determines the format.
 func (f formatFlag) of(in *cli.Input) (oplog.Format, io.Reader) {
 	if f != "" {
 		return oplog.Format(f), in
-	}
-	if ext := strings.ToLower(filepath.Ext(in.Name)); ext == ".ndjson" || ext == ".jsonl" {
-		return oplog.Lines, in
 	}
 	return oplog.Detect(in)
 }
