@@ -10,20 +10,22 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/plain"
 )
 
-func TestProblemsDoNotDependOnTheDetail(t *testing.T) {
+func TestProblemsAndFocusDoNotDependOnTheDetail(t *testing.T) {
 	kinds := []plain.Kind{plain.Acquire, plain.Acquire, plain.Renew, plain.Release, plain.Write, plain.Inspect}
 	seen := make(map[string]bool)
 	for seed := range uint64(200) {
+		focus := fmt.Sprint(seed % 6) // half of these locks are unused
 		var problems [2][]string
 		for i, detail := range []Detail{Everything, OnlyProblems} {
 			var summary Summary
 			p := NewPlain(detail, func(e *Event) {
 				summary.Add(e)
-				if e.IsProblem() {
+				if e.IsProblem() || e.Lock == focus {
 					seen[e.problem()] = true
 					problems[i] = append(problems[i], e.String())
 				}
 			})
+			p.Focus(focus)
 			rng := rand.New(rand.NewPCG(seed, 2))
 			for now := range lease.Instant(200) {
 				p.Do(&plain.Operation{
@@ -44,7 +46,7 @@ func TestProblemsDoNotDependOnTheDetail(t *testing.T) {
 			t.Fatalf("seed %d: got\n%q, want\n%q", seed, problems[1], problems[0])
 		}
 	}
-	if len(seen) != 3 {
+	if len(seen) != 4 {
 		t.Errorf("the logs had only the problems %v", seen)
 	}
 }
