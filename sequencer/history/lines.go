@@ -3,6 +3,7 @@ package history
 import (
 	"bufio"
 	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -166,23 +167,24 @@ func readLines(in io.Reader, cluster string, visit func(*line) error) (err error
 	return lines.Err()
 }
 
-// newLineScanner returns a scanner that trims the white space around each line, which an editor may
-// have added. It fails with errIncomplete at a line without a newline.
+// newLineScanner returns a scanner that tolerates what an editor does to the ends of lines. It
+// fails with errIncomplete at a last line that has been cut off.
 func newLineScanner(in io.Reader) *bufio.Scanner {
 	lines := bufio.NewScanner(in)
 	lines.Buffer(make([]byte, 64<<10), maxLineBytes)
 	lines.Split(func(data []byte, atEOF bool) (int, []byte, error) {
-		if text, _, ok := bytes.Cut(data, []byte("\n")); ok {
-			trimmed := bytes.TrimSpace(text)
-			if trimmed == nil {
-				trimmed = text[:0] // a nil token would not count as a line
-			}
-			return len(text) + 1, trimmed, nil
+		text, rest, complete := bytes.Cut(data, []byte("\n"))
+		if !complete && (!atEOF || len(data) == 0) {
+			return 0, nil, nil
 		}
-		if atEOF && len(bytes.TrimSpace(data)) > 0 {
+		text = bytes.TrimRight(text, " \t\r")
+		if !complete && len(text) > 0 && !json.Valid(text) {
 			return 0, nil, errIncomplete
 		}
-		return 0, nil, nil
+		if text == nil {
+			text = []byte{} // a nil token would not count as a line
+		}
+		return len(data) - len(rest), text, nil
 	})
 	return lines
 }

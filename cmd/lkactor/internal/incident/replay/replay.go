@@ -183,7 +183,7 @@ func (r *replayFlags) replayPlain(cmd *cobra.Command, in *cli.Input, system *act
 			"integers, or use 'lkactor check' for a log with recorded results", in.Name, format)
 		if format == oplog.Lines && r.format == "" {
 			// Any JSON on a single line passes for this format, so the input is probably not a log.
-			return errors.Join(errors.New(problem), out.Close())
+			return errors.Join(cli.Exitf(cli.ExitUnreadable, "%s", problem), out.Close())
 		}
 		defer cli.PrintLine(cmd.ErrOrStderr(), "lkactor: "+problem)
 	}
