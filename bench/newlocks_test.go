@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"slices"
+	"sync"
 	"testing"
 
 	"github.com/leasekeeper/lkactor/sequencer"
@@ -42,10 +43,9 @@ func measureNewLocks(tb testing.TB, n int, contended bool) lockCost {
 		<-s.Done()
 	}()
 
-	// A collection shrinks stacks, and would hide that they have grown. The one before the replay
-	// frees the stacks of earlier goroutines, which the locks would otherwise reuse.
+	// A collection shrinks stacks, and would hide that they have grown.
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
-	runtime.GC()
+	resetStacks()
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	if err := s.ReplayOperations(operations, results); err != nil {
@@ -64,4 +64,18 @@ func measureNewLocks(tb testing.TB, n int, contended bool) lockCost {
 		stack:  perLock(before.StackInuse, after.StackInuse),
 		allocs: perLock(before.Mallocs, after.Mallocs),
 	}
+}
+
+// resetStacks frees the stacks of earlier goroutines, and makes new goroutines start with the
+// smallest stack. Go derives that size from the average use at the last collection, so most
+// goroutines must then be idle, as they are in a replay with many locks.
+func resetStacks() {
+	collected := make(chan struct{})
+	var idle sync.WaitGroup
+	for range 500 {
+		idle.Go(func() { <-collected })
+	}
+	runtime.GC()
+	close(collected)
+	idle.Wait()
 }
