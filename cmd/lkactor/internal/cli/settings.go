@@ -14,7 +14,7 @@ import (
 // which cmd has parsed its flags. Positional arguments are exempt, because they may belong to a job
 // or name an existing lock.
 func CheckSettings(cmd *cobra.Command, args []string) error {
-	var flag string
+	flag := "the command's name" // until the first flag
 	for _, arg := range args {
 		if slices.Contains(cmd.Flags().Args(), arg) {
 			continue

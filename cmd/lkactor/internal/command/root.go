@@ -126,5 +126,6 @@ func newRoot() *cobra.Command {
 	root.AddCommand(demo.NewCommand(), newVersion())
 	root.AddCommand(&cobra.Command{Use: "exit-codes", Short: "The exit codes of all commands", Long: cli.ExitCodesHelp})
 	addVersionFlag(root)
+	cli.UseDecimalFlags(root)
 	return root
 }

@@ -19,6 +19,7 @@ func TestSettingWithCarriageReturnIsRejected(t *testing.T) {
 		{"--history", "serve --listen 127.0.0.1:0 --history\r"},
 		{"--election-timeout", "serve --listen 127.0.0.1:0 --election-timeout 1s\r"},
 		{"--lock", "run --lock a\r -- true"},
+		{"the command's name", "version\r"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Chdir(t.TempDir())
@@ -36,5 +37,30 @@ func TestSettingWithCarriageReturnIsRejected(t *testing.T) {
 				t.Errorf("the command created %v", files)
 			}
 		})
+	}
+}
+
+func TestIntegerFlagsAreDecimal(t *testing.T) {
+	for _, test := range []struct{ command, flag string }{
+		{"watch", "after"},
+		{"revoke", "token"},
+		{"publish", "keep"},
+		{"run", "max-queue"},
+		{"run", "conflict-exit-code"},
+		{"serve", "token-floor"},
+	} {
+		cmd, _, err := newRoot().Find([]string{test.command})
+		if err != nil {
+			t.Fatal(err)
+		}
+		value := cmd.Flags().Lookup(test.flag).Value
+		if err := value.Set("010"); err != nil || value.String() != "10" {
+			t.Errorf("--%s 010: got %v and %v, want 10", test.flag, value, err)
+		}
+		for _, text := range []string{"0x10", "1.5", "", "18446744073709551616"} {
+			if value.Set(text) == nil {
+				t.Errorf("--%s accepted %q", test.flag, text)
+			}
+		}
 	}
 }
