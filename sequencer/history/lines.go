@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/leasekeeper/lkactor/sequencer/oplog"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -138,7 +139,7 @@ func readLines(in io.Reader, cluster string, visit func(*line) error) (err error
 	if err != nil {
 		return err
 	}
-	lines := newLineScanner(content)
+	lines := newLineScanner(oplog.DecodeText(content))
 	for lines.Scan() && len(lines.Bytes()) == 0 {
 		number++
 	}
