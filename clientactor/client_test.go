@@ -55,6 +55,17 @@ func TestLoadRestoresASession(t *testing.T) {
 	}
 }
 
+func TestRenewalUpdatesTheLease(t *testing.T) {
+	var c ClientState
+	handle[*Response](t, &c, restored())
+	renewed := event(lease.EventRenewed, "held")
+	renewed.Event.Deadline = 500
+	handle[*Response](t, &c, renewed)
+	if got := handle[*lease.Entry](t, &c, &GetLease{Lock: "held"}); got == nil || got.Deadline != 500 {
+		t.Errorf("got lease %+v, want the deadline 500", got)
+	}
+}
+
 func TestLoadRejectsContradictions(t *testing.T) {
 	corruptions := map[string]func(*Load){
 		"two leases on one lock":        func(l *Load) { l.Leases[0].Lock = "held" },

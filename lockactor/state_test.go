@@ -145,6 +145,36 @@ func TestLoadWithInvalidCommandKeepsTheSize(t *testing.T) {
 	}
 }
 
+func TestLoadWithInvalidCommandKeepsTheStore(t *testing.T) {
+	h := newHarness(t, State{Name: "L", LastToken: 7})
+	handle[*Response](h, &Write{Key: "k", Value: "v", Token: 7})
+	_, err := h.lock.Handle(&Load{State: State{Name: "M"}, Then: &Acquire{}}, new(Response))
+	accepted := handle[*State](h, &GetState{}).Store.Accepted()
+	if value := handle[string](h, &Read{Key: "k"}); err == nil || value != "v" || accepted != 7 {
+		t.Errorf("got error %v, value %q and accepted token %d, want an error, v and 7", err, value, accepted)
+	}
+}
+
+func TestReusedResponseKeepsNothingOfThePreviousCommand(t *testing.T) {
+	respond := func(r *Response) *Response {
+		var l Lock
+		acquire := &Acquire{Client: &lease.ClientInfo{Name: "a"}}
+		state := State{Name: "L", LastToken: 1, Entries: []lease.Entry{testEntry("b", 1, lease.Options{})}}
+		if _, err := l.Handle(&Load{State: state, Then: acquire}, r); err != nil {
+			t.Fatal(err)
+		}
+		return r
+	}
+	used := &Response{
+		Result:  Result{Joined: true, Withdrawn: true, Lease: testEntry("c", 9, lease.Options{})},
+		Events:  []lease.Event{{Waited: 5, FromQueue: true}},
+		Summary: Summary{TurnNumber: 3},
+	}
+	if got, want := respond(used), respond(new(Response)); !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
 func TestResponsesShareNothingWithTheLock(t *testing.T) {
 	h := newBusyHarness(t)
 	state := handle[*State](h, &GetState{})
