@@ -70,15 +70,30 @@ func (l *lookahead) isLines() bool {
 	}
 	l.skipTo(func(c byte) bool { return c == '\n' }) // the last line may have no newline
 	line := l.seen[start:]
-	switch {
-	case entryPrefix().Match(line):
+	if !jsontext.Value(line).IsValid(jsonOptions...) {
+		return entryPrefix().Match(line)
+	}
+	if !isArray {
 		return true
-	case !jsontext.Value(line).IsValid(jsonOptions...):
-		return false
-	case !isArray, parseKind(firstElements(string(line))[0]) != plain.Invalid:
+	}
+	kind := parseKind(firstElements(string(line))[0])
+	looksLikeEntry := kind != plain.Invalid || entryPrefix().Match(line)
+	if looksLikeEntry && (kind == plain.Repeat || !containsOperation(string(line))) {
 		return true
 	}
 	return l.err == nil && l.skipTo(isText)
+}
+
+// containsOperation reports whether an array has an element that names an operation. Such an array
+// is a log, even if its first elements are invalid operations.
+func containsOperation(array string) (found bool) {
+	split(array, func(element string) {
+		if element[0] == '[' {
+			names := firstElements(element)
+			found = found || len(names) > 1 && parseKind(names[0]) != plain.Invalid
+		}
+	})
+	return found
 }
 
 // skipTo reads up to and including the next byte that matches, and reports whether it found one.
