@@ -25,7 +25,8 @@ type logShape struct {
 var logShapes = []logShape{
 	{"5 million operations", func(w io.Writer, percent int) { writeJobs(w, 12_500*percent, 5000, 1000) }},
 	{"15 million operations", func(w io.Writer, percent int) { writeJobs(w, 37_500*percent, 5000, 1000) }},
-	{"a million names", func(w io.Writer, percent int) { writeJobs(w, 10_000*percent, 10_000*percent, 10_000*percent) }},
+	{"a million clients", func(w io.Writer, percent int) { writeJobs(w, 10_000*percent, 10_000*percent, 1000) }},
+	{"a million locks", func(w io.Writer, percent int) { writeJobs(w, 10_000*percent, 5000, 10_000*percent) }},
 	{"a million expiries", func(w io.Writer, percent int) { writeExpiries(w, 10_000*percent) }},
 	{"1,000 deadlocks", func(w io.Writer, percent int) { writeDeadlocks(w, 10*percent, 100*percent) }},
 }
