@@ -66,11 +66,10 @@ type Report struct {
 	// Notes qualify the verdict without changing it.
 	Notes []string `json:"notes"`
 
-	locks       map[string]bool
-	clients     map[string]bool
-	groups      map[group]*Finding
-	firstClient map[string]string // by lock
-	contended   bool              // two clients have requested one lock
+	locks     map[string]string // the first client that requested each, if any
+	clients   map[string]bool
+	groups    map[group]*Finding
+	contended bool // two clients have requested one lock
 }
 
 // A Finding is a problem or a doubt. It describes the first occurrence of its kind on its lock.
@@ -100,26 +99,27 @@ type group struct {
 func newReport() *Report {
 	return &Report{
 		OperationsByName: make(map[string]int),
-		locks:            make(map[string]bool),
+		locks:            make(map[string]string),
 		clients:          make(map[string]bool),
 		groups:           make(map[group]*Finding),
-		firstClient:      make(map[string]string),
 	}
 }
 
 // count records an operation.
 func (r *Report) count(name, lock, client string) {
 	r.OperationsByName[name]++
-	r.locks[lock] = true
+	if _, known := r.locks[lock]; !known {
+		r.locks[lock] = ""
+	}
 	r.clients[client] = true
 }
 
 // contend records that client competed for lock.
 func (r *Report) contend(lock, client string) {
-	if r.firstClient[lock] == "" {
-		r.firstClient[lock] = client
+	if r.locks[lock] == "" {
+		r.locks[lock] = client
 	}
-	if r.firstClient[lock] != client {
+	if r.locks[lock] != client {
 		r.contended = true
 	}
 }
