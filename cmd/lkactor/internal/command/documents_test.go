@@ -61,16 +61,13 @@ func appendHelp(t *testing.T, page *strings.Builder, cmd *cobra.Command) {
 	}
 }
 
-func TestCommandReference(t *testing.T) {
-	t.Chdir(docsDir)
-	const document = "reference/commands.md"
-	introduction, _, _ := strings.Cut(readFile(t, document), "\n## ")
+// The file shows every change of the help in a review.
+func TestHelpIsCurrent(t *testing.T) {
 	var page strings.Builder
-	page.WriteString(introduction)
 	_, help, _ := invoke(t, []string{"locks", "--help"}, nil)
 	fmt.Fprintf(&page, "\n## Connection flags\n\n```\n%s```\n", strings.Join(connectionFlag.FindAllString(help, -1), ""))
 	appendHelp(t, &page, newRoot())
-	compareWithFile(t, document, page.String())
+	compareWithFile(t, "testdata/help.txt", page.String())
 }
 
 // Each console block of these guides is a command and its output.
