@@ -23,7 +23,7 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// The table in docs/reference/roles.md lists every RPC, and the server enforces it.
+// The table in docs/guides/users.md lists every RPC, and the server enforces it.
 func TestEveryRPCChecksRole(t *testing.T) {
 	// A rule is the minimum role and the prefix that it must cover.
 	type rule struct{ role, where string }
@@ -31,7 +31,7 @@ func TestEveryRPCChecksRole(t *testing.T) {
 		"GetUser": {"none", "any prefix"},
 		"Batch":   {"none", "any prefix"}, // its requests are authorized one by one
 	}
-	text, err := os.ReadFile("../../docs/reference/roles.md")
+	text, err := os.ReadFile("../../docs/guides/users.md")
 	check(t, err)
 	rows := regexp.MustCompile(`(?m)^\| (\w+) \| (the lock|any prefix|the empty prefix) \|(.*)`)
 	for _, row := range rows.FindAllStringSubmatch(string(text), -1) {
@@ -45,7 +45,7 @@ func TestEveryRPCChecksRole(t *testing.T) {
 		for i := range methods.Len() {
 			r, ok := rules[methods.Get(i).Name()]
 			if !ok {
-				t.Fatalf("%s is missing from the roles in docs/reference/roles.md", methods.Get(i).Name())
+				t.Fatalf("%s is missing from the roles in docs/guides/users.md", methods.Get(i).Name())
 			}
 			required, _ := access.ParseRole(r.role)
 			testRule(t, h, methods.Get(i), required, r.where)

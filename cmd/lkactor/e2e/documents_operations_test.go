@@ -76,14 +76,28 @@ func trialBlocks(t *testing.T, guide string) []shellBlock {
 	return slices.DeleteFunc(blocks, isOther)
 }
 
+func TestClusterGuideSingleServer(t *testing.T) {
+	if os.Getenv(inNamespace) == "" {
+		rerunInNamespace(t)
+		return
+	}
+	sh := newTrialShell(t)
+	// The address is not on loopback, so the server and the job treat each other as remote.
+	const host = "192.0.2.1"
+	sh.run("ip address add "+host+"/32 dev lo", 0, "")
+	blocks := parseBlocks(strings.ReplaceAll(readDocument(t, "docs/guides/cluster.md"), "locks-1", host))
+	job := blockWith(t, blocks, "echo connected")
+	runBlocks(sh, blocks[:job])
+	sh.run("mkdir worker; cp one/admin/ca.pem jobs.key worker; cd worker; "+blocks[job].script, 0, "^connected\n")
+}
+
 func TestClusterGuide(t *testing.T) {
 	if os.Getenv(inNamespace) == "" {
 		rerunInNamespace(t)
 		return
 	}
 	sh := newTrialShell(t)
-	blocks := slices.Concat(trialBlocks(t, "cluster.md"), trialBlocks(t, "certificates.md"))
-	servers := runBlocks(sh, blocks)
+	servers := runBlocks(sh, trialBlocks(t, "cluster.md"))
 
 	newest := servers[len(servers)-1]
 	newest.await(`reloaded files="--cluster-ca`)
