@@ -84,7 +84,7 @@ func TestConsoleBlocks(t *testing.T) {
 		}
 		return fmt.Sprintf("```console\n$ lkactor %s\n%s```", line, &out)
 	}
-	for guide, want := range map[string]int{"incidents.md": 3, "check.md": 1, "replay.md": 2} {
+	for guide, want := range map[string]int{"incidents.md": 3, "replay.md": 2} {
 		document := filepath.Join("../../guides", guide)
 		text := readFile(t, document)
 		got := len(block.FindAllString(text, -1))
@@ -98,7 +98,7 @@ func TestConsoleBlocks(t *testing.T) {
 // The document's table names the rule that each INC report breaks.
 func TestINCReportsAreDiagnosed(t *testing.T) {
 	t.Chdir(docsDir)
-	text := readFile(t, "guides/check.md")
+	text := readFile(t, "guides/replay.md")
 	rows := regexp.MustCompile("(?m)^\\| `(.*\\.ndjson)` \\|.*\\| (\\w+) \\|$").FindAllStringSubmatch(text, -1)
 	if len(rows) != 5 {
 		t.Errorf("found %d reports, want 5", len(rows))
