@@ -1,4 +1,4 @@
-"""Runs the examples of the guide to Celery and Airflow, unchanged."""
+"""Runs the Celery and Airflow programs in docs/examples, unchanged."""
 
 import os
 import re
@@ -10,11 +10,9 @@ from pathlib import Path
 from harness import GUIDES
 
 
-def example(section):
-    """Return the Python code in a section of the guide."""
-    sections = (GUIDES / "celery-airflow.md").read_text().split("\n## ")
-    (text,) = (text for text in sections if text.startswith(section))
-    return "\n".join(re.findall(r"```python\n(.*?)```", text, re.DOTALL))
+def example(name):
+    """Return the text of a file in docs/examples."""
+    return (GUIDES / "../examples" / name).read_text()
 
 
 def swap_decorators(code):

@@ -17,7 +17,7 @@ from socketserver import BaseRequestHandler, ThreadingTCPServer
 
 ROOT = Path(__file__).parent.parent
 GUIDES = ROOT / "../../../docs/guides"
-DOCUMENTS = [ROOT / "README.md", GUIDES / "python.md", GUIDES / "python-jobs.md"]
+DOCUMENTS = [ROOT / "README.md", GUIDES / "python.md"]
 EXAMPLES = re.findall(r"```python\n(.*?)```", "".join(path.read_text() for path in DOCUMENTS), re.DOTALL)
 TIMEOUT = 90  # only a failing test waits this long
 LONG_TTL = 3600  # so that expiry cannot hide a missing release

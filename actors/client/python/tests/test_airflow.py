@@ -1,4 +1,4 @@
-"""The guide's DAG under Airflow's scheduler. airflow must be on PATH."""
+"""The example's DAG under Airflow's scheduler. airflow must be on PATH."""
 
 import json
 import subprocess
@@ -36,7 +36,7 @@ def api(server, ports, monkeypatch):
     for name, value in settings.items():
         monkeypatch.setenv(f"AIRFLOW__{name}", value)
     Path("dags").mkdir()
-    Path("dags/tables.py").write_text(example("Airflow"))
+    Path("dags/tables.py").write_text(example("airflow/tables.py"))
     subprocess.run(["airflow", "db", "migrate"], check=True)
     subprocess.run(["airflow", "dags", "reserialize"], check=True)
     headers = {"Content-Type": "application/json"}
@@ -85,5 +85,6 @@ def test_stopped_tasks_never_overlap_and_clear_respects_once(api, client):
 
 
 def test_wrong_order_of_decorators_is_refused():
-    result = subprocess.run([sys.executable, "-c", swap_decorators(example("Airflow"))], capture_output=True, text=True)
+    code = swap_decorators(example("airflow/tables.py"))
+    result = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True)
     assert "TypeError: with_lock" in result.stderr

@@ -1,4 +1,4 @@
-"""The guide's tasks on two Celery workers. redis-server must be on PATH."""
+"""The example's tasks on two Celery workers. redis-server must be on PATH."""
 
 import sys
 from pathlib import Path
@@ -20,7 +20,7 @@ def app(server, ports, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PYTHONPATH", str(ROOT))
     monkeypatch.setenv("CELERY_BROKER_URL", f"redis://127.0.0.1:{port}")
-    Path("tasks.py").write_text(example("Celery"))
+    Path("tasks.py").write_text(example("celery/tasks.py"))
     worker = [sys.executable, *"-m celery -A tasks worker -c 4 -l info -f workers.log".split()]
     with Service("redis-server", "--bind", "127.0.0.1", "--port", str(port)):
         eventually(lambda: listening(f"127.0.0.1:{port}"))
@@ -79,10 +79,11 @@ def test_report_retries_unless_the_outcome_is_unknown(server, error, state):
     fail_once = Mock(side_effect=[error(), file, file])
     # Celery reuses a task of the same name, so each case needs its own module name.
     tasks = {"__name__": error.__name__, "open": fail_once}
-    exec(example("Celery"), tasks)
+    exec(example("celery/tasks.py"), tasks)
     assert tasks["report"].apply(["orders", "monday"]).state == state
     assert fail_once.called
 
 
 def test_wrong_order_of_decorators_is_refused():
-    pytest.raises(TypeError, exec, swap_decorators(example("Celery")), {"__name__": "tasks"}).match("directly above")
+    code = swap_decorators(example("celery/tasks.py"))
+    pytest.raises(TypeError, exec, code, {"__name__": "tasks"}).match("directly above")
