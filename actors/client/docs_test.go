@@ -24,23 +24,20 @@ func readDocument(t *testing.T, name string) string {
 
 func TestProtocolTranscriptMatchesServer(t *testing.T) {
 	address, _ := serve(t, startEngine(t), server.Config{})
-	pattern := regexp.MustCompile(`(?m)^> ([\w/]+) (.*)\n< (.*(?:\n .*)*)`)
+	pattern := regexp.MustCompile(`(?m)^> (\w+) (.*)\n< (.*(?:\n .*)*)`)
 	exchanges := pattern.FindAllStringSubmatch(readDocument(t, "reference/protocol.md"), -1)
-	wantEqual(t, "exchanges", len(exchanges), 23)
+	wantEqual(t, "exchanges", len(exchanges), 11)
 	var id, reason string
 	for _, exchange := range exchanges {
 		method := exchange[1]
 		body := strings.NewReader(strings.Replace(exchange[2], "ID", id, 1))
-		if !strings.Contains(method, "/") {
-			method = "LockService/" + method
-		}
-		resp, err := http.Post("http://"+address+"/lkactor.v1."+method, "application/json", body)
+		resp, err := http.Post("http://"+address+"/lkactor.v1.LockService/"+method, "application/json", body)
 		check(t, err)
 		var got, want map[string]any
 		err = json.NewDecoder(resp.Body).Decode(&got)
 		check(t, resp.Body.Close())
 		check(t, err)
-		if method == "LockService/OpenSession" {
+		if method == "OpenSession" {
 			id = fmt.Sprint(got["sessionId"])
 		}
 		documented := strings.Replace(exchange[3], "ID", id, 1)
@@ -87,18 +84,11 @@ func TestEngineIsNotLinked(t *testing.T) {
 }
 
 func TestProtocolDocumentsEveryEvent(t *testing.T) {
-	protocol := readDocument(t, "reference/protocol.md")
-	history := readDocument(t, "reference/history.md")
+	history := readDocument(t, "guides/history.md")
 	enums := map[string]map[string]int32{"EVENT_TYPE_": pb.EventType_value, "CAUSE_": pb.Cause_value}
 	for prefix, names := range enums {
 		for name, value := range names {
-			document := protocol
-			eventType := pb.EventType(value)
-			isHistoryOnly := eventType > pb.EventType_EVENT_TYPE_SESSION_ENDED && eventType <= pb.EventType_EVENT_TYPE_GAP
-			if prefix == "EVENT_TYPE_" && isHistoryOnly {
-				document = history // Watch has none of these
-			}
-			if value != 0 && !strings.Contains(document, "`"+strings.TrimPrefix(name, prefix)+"`") {
+			if value != 0 && !strings.Contains(history, "`"+strings.TrimPrefix(name, prefix)+"`") {
 				t.Errorf("%s is not documented", name)
 			}
 		}

@@ -1,11 +1,3 @@
-// Package transport is the part of the client that delivers requests to a lock service. It is
-// plumbing, with no compatibility promise: programs use package client.
-//
-// A [Client] retries each request until it has a response. If it was dialed, it also batches
-// requests and chooses among the members, as "Choosing a member" in docs/reference/protocol.md
-// describes. It has no sessions or leases. It looks at a request only to decide in which queue it
-// waits, and whether it may be repeated or parked. The service parks a request by holding it as a
-// long poll, as it does with an acquire that waits for its lock.
 package transport
 
 import (

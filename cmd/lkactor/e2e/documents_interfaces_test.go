@@ -20,25 +20,22 @@ func TestBenchmarksGuide(t *testing.T) {
 	sh.run(command+" -benchtime 1x", 0, `\nBenchmarkDAG/.* aborts/job.* jobs/s.*\nPASS`)
 }
 
-// Each response in the guide must contain the JSON that follows its call after "#>".
-func TestCurlGuide(t *testing.T) {
+// Each response in the transcript must contain the JSON that follows its call after "#>".
+func TestCurlTranscript(t *testing.T) {
 	t.Parallel()
 	sh := newShell(t)
-	blocks := shellBlocks(sh, "docs/guides/curl.md")
-	wantBlocks(t, blocks, 13, 0)
+	blocks := shellBlocks(sh, "docs/reference/protocol.md")
+	wantBlocks(t, blocks, 2, 0)
 	runBlocks(sh, blocks[:1])
 
-	// The blocks share variables and functions, so they run as one script.
-	var script, documented strings.Builder
-	for _, block := range blocks[1:] {
-		script.WriteString(block.script)
-	}
-	for line := range strings.Lines(script.String()) {
+	script := blocks[1].script
+	var documented strings.Builder
+	for line := range strings.Lines(script) {
 		if text, ok := strings.CutPrefix(line, "#>"); ok {
 			documented.WriteString(text)
 		}
 	}
-	output := sh.run(script.String(), 0, "(?s).+")
+	output := sh.run(script, 0, "(?s).+")
 
 	wants := json.NewDecoder(strings.NewReader(documented.String()))
 	responses := json.NewDecoder(strings.NewReader(output))
