@@ -1,6 +1,7 @@
 """Work that asyncio has canceled, or that is still running, is no success. Healthy work is."""
 
 import asyncio
+import builtins  # Python 3.10 has no ExceptionGroup
 import signal
 import socket
 import sys
@@ -59,7 +60,7 @@ def test_losses_that_a_task_group_has_reported_do_not_fail_a_successful_retry(cl
     async def main() -> None:
         all_hold = asyncio.Barrier(3)
         async with client.lock("a", once="v"):
-            with pytest.raises(ExceptionGroup) as failure:
+            with pytest.raises(builtins.ExceptionGroup) as failure:
                 async with asyncio.TaskGroup() as group:
                     group.create_task(child("b", 0, all_hold))
                     group.create_task(child("c", TIMEOUT, all_hold))
@@ -150,7 +151,7 @@ async def use_task_group(answering: str, silent: str) -> None:
     async def fail() -> None:
         raise KeyError
 
-    with pytest.raises(ExceptionGroup):
+    with pytest.raises(builtins.ExceptionGroup):
         async with asyncio.TaskGroup() as group:
             group.create_task(fail())
     async with asyncio.TaskGroup() as group:

@@ -13,7 +13,6 @@ import pytest
 from harness import LONG_TTL, TIMEOUT, Proxy, Server, background, eventually
 from simulation import NEVER, Late, Reject, Simulation, about, simulated, status
 
-import lkactor
 from lkactor import Client, LeaseLostError, Lock
 
 Work = Callable[[], object]
@@ -287,28 +286,37 @@ def test_keepalive_reveals_a_loss_while_once_awaits_its_confirmation(sim: Simula
 
 
 def test_close_by_another_thread_does_not_shorten_the_wait_for_the_confirmation(sim: Simulation) -> None:
-    with sim.client().session() as session:
-        with pytest.raises(LeaseLostError, match="revoked by force"), session.lock("a"):
-            sim.leases.clear()
-            sim.down.add("a")
-            sim.after(1, lambda: simulated._loop.start(session._lifecycle.close, simulated._loop.wait_in_background))
-            sim.after(10, sim.down.clear)
+    with (
+        sim.client().session() as session,
+        pytest.raises(LeaseLostError, match="revoked by force"),
+        session.lock("a"),
+    ):
+        sim.leases.clear()
+        sim.down.add("a")
+        sim.after(1, lambda: simulated._loop.start(session._lifecycle.close, simulated._loop.wait_in_background))
+        sim.after(10, sim.down.clear)
 
 
 def test_keepalive_that_finds_the_session_gone_after_the_work_is_a_loss(sim: Simulation) -> None:
     sim.always["Release"] = Late(NEVER)
     sim.always["KeepAlive"] = Reject("SESSION_NOT_FOUND")
-    with sim.client().session() as session:  # whose end does not repeat the loss
-        with pytest.raises(LeaseLostError, match="the session has ended"), session.lock("a"):
-            pass
+    with (
+        sim.client().session() as session,  # whose end does not repeat the loss
+        pytest.raises(LeaseLostError, match="the session has ended"),
+        session.lock("a"),
+    ):
+        pass
 
 
 @pytest.mark.parametrize("released", [True, False])
 def test_close_of_a_shared_session_repeats_the_release_that_it_interrupts(sim: Simulation, released: bool) -> None:
     sim.script["Release"] = [Late(NEVER), {"released": released}]
-    with sim.client().session() as session:
-        with suppress() if released else pytest.raises(LeaseLostError), session.lock("a"):
-            sim.after(0.1, lambda: session._state.end(simulated._lease.CLOSED))  # as another thread would
+    with (
+        sim.client().session() as session,
+        nullcontext() if released else pytest.raises(LeaseLostError),
+        session.lock("a"),
+    ):
+        sim.after(0.1, lambda: session._state.end(simulated._lease.CLOSED))  # as another thread would
     assert len(sim.bodies("Release")) == 2
 
 
@@ -342,18 +350,25 @@ def test_end_waits_for_an_early_release_that_is_being_retried(sim: Simulation, v
 
 def test_once_repeats_an_early_release_that_the_close_interrupts(sim: Simulation) -> None:
     sim.always["Release"] = Reject("PERMISSION_DENIED")
-    with sim.client().session() as session:
-        with pytest.raises(LeaseLostError), session.lock_all(["a", simulated.Lock("b", once="v")]) as leases:
-            leases["a"].release()
-            sim.after(0.1, lambda: sim.always.update(Release={"released": False}))
-            sim.after(0.2, lambda: session._state.end(simulated._lease.CLOSED))
+    with (
+        sim.client().session() as session,
+        pytest.raises(LeaseLostError),
+        session.lock_all(["a", simulated.Lock("b", once="v")]) as leases,
+    ):
+        leases["a"].release()
+        sim.after(0.1, lambda: sim.always.update(Release={"released": False}))
+        sim.after(0.2, lambda: session._state.end(simulated._lease.CLOSED))
     assert not sim.bodies("MarkDone")
 
 
 def test_known_loss_of_an_enclosing_block_prevents_the_record(sim: Simulation) -> None:
-    with pytest.raises(LeaseLostError), sim.client().session() as session, session.lock("a") as outer:
-        with session.lock("b", once="v"):
-            outer.lost.set()
+    with (
+        pytest.raises(LeaseLostError),
+        sim.client().session() as session,
+        session.lock("a") as outer,
+        session.lock("b", once="v"),
+    ):
+        outer.lost.set()
     assert not sim.bodies("MarkDone")
 
 

@@ -1,0 +1,5 @@
+// The linted files are modules that run in a browser.
+const js = require("@eslint/js");
+const globals = require("globals");
+
+module.exports = [js.configs.recommended, { languageOptions: { globals: globals.browser } }];
