@@ -2750,10 +2750,6 @@ type GetStatsResponse struct {
 	// The last 60 complete periods, oldest first. Empty if totals is unset.
 	Samples      []*GetStatsResponse_Sample `protobuf:"bytes,2,rep,name=samples,proto3" json:"samples,omitempty"`
 	SamplePeriod *durationpb.Duration       `protobuf:"bytes,3,opt,name=sample_period,json=samplePeriod,proto3" json:"sample_period,omitempty"`
-	// Always empty. Use roots.
-	//
-	// Deprecated: Marked as deprecated in lkactor/v1/lock.proto.
-	Blockers []*GetStatsResponse_Blocker `protobuf:"bytes,4,rep,name=blockers,proto3" json:"blockers,omitempty"`
 	// At most 10 root blockers, highest longest_wait_behind first: the first 5 in that order, and of
 	// the others those that block the most sessions. None of them is waiting, except on a cycle or
 	// for a lock that the user may not see.
@@ -2815,14 +2811,6 @@ func (x *GetStatsResponse) GetSamples() []*GetStatsResponse_Sample {
 func (x *GetStatsResponse) GetSamplePeriod() *durationpb.Duration {
 	if x != nil {
 		return x.SamplePeriod
-	}
-	return nil
-}
-
-// Deprecated: Marked as deprecated in lkactor/v1/lock.proto.
-func (x *GetStatsResponse) GetBlockers() []*GetStatsResponse_Blocker {
-	if x != nil {
-		return x.Blockers
 	}
 	return nil
 }
@@ -4774,13 +4762,11 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\bheld_for\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\aheldFor\x12:\n" +
 	"\vrefused_ago\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\n" +
 	"refusedAgo\"\x11\n" +
-	"\x0fGetStatsRequest\"\xa7\n" +
-	"\n" +
+	"\x0fGetStatsRequest\"\xf1\t\n" +
 	"\x10GetStatsResponse\x12;\n" +
 	"\x06totals\x18\x01 \x01(\v2#.lkactor.v1.GetStatsResponse.TotalsR\x06totals\x12=\n" +
 	"\asamples\x18\x02 \x03(\v2#.lkactor.v1.GetStatsResponse.SampleR\asamples\x12>\n" +
-	"\rsample_period\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\fsamplePeriod\x12D\n" +
-	"\bblockers\x18\x04 \x03(\v2$.lkactor.v1.GetStatsResponse.BlockerB\x02\x18\x01R\bblockers\x12:\n" +
+	"\rsample_period\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\fsamplePeriod\x12:\n" +
 	"\x05roots\x18\x05 \x03(\v2$.lkactor.v1.GetStatsResponse.BlockerR\x05roots\x12\x1c\n" +
 	"\ttruncated\x18\x06 \x01(\bR\ttruncated\x12\x1d\n" +
 	"\n" +
@@ -4814,7 +4800,7 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\ablocked\x18\v \x01(\rR\ablocked\x12\x17\n" +
 	"\x04size\x18\f \x01(\rH\x00R\x04size\x88\x01\x01\x12\x14\n" +
 	"\x05cycle\x18\r \x01(\bR\x05cycleB\a\n" +
-	"\x05_size\"\x10\n" +
+	"\x05_sizeJ\x04\b\x04\x10\x05R\bblockers\"\x10\n" +
 	"\x0eGetUserRequest\"\xd1\x01\n" +
 	"\x0fGetUserResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12<\n" +
@@ -5070,122 +5056,121 @@ var file_lkactor_v1_lock_proto_depIdxs = []int32{
 	53,  // 45: lkactor.v1.GetStatsResponse.totals:type_name -> lkactor.v1.GetStatsResponse.Totals
 	54,  // 46: lkactor.v1.GetStatsResponse.samples:type_name -> lkactor.v1.GetStatsResponse.Sample
 	58,  // 47: lkactor.v1.GetStatsResponse.sample_period:type_name -> google.protobuf.Duration
-	55,  // 48: lkactor.v1.GetStatsResponse.blockers:type_name -> lkactor.v1.GetStatsResponse.Blocker
-	55,  // 49: lkactor.v1.GetStatsResponse.roots:type_name -> lkactor.v1.GetStatsResponse.Blocker
-	56,  // 50: lkactor.v1.GetUserResponse.roles:type_name -> lkactor.v1.GetUserResponse.RolesEntry
-	58,  // 51: lkactor.v1.GetUserResponse.max_ttl:type_name -> google.protobuf.Duration
-	69,  // 52: lkactor.v1.WatchResponse.events:type_name -> lkactor.v1.Event
-	47,  // 53: lkactor.v1.BatchRequest.requests:type_name -> lkactor.v1.Request
-	57,  // 54: lkactor.v1.BatchResponse.items:type_name -> lkactor.v1.BatchResponse.Item
-	1,   // 55: lkactor.v1.Request.open_session:type_name -> lkactor.v1.OpenSessionRequest
-	3,   // 56: lkactor.v1.Request.keep_alive:type_name -> lkactor.v1.KeepAliveRequest
-	5,   // 57: lkactor.v1.Request.close_session:type_name -> lkactor.v1.CloseSessionRequest
-	7,   // 58: lkactor.v1.Request.acquire:type_name -> lkactor.v1.AcquireRequest
-	10,  // 59: lkactor.v1.Request.cancel_acquire:type_name -> lkactor.v1.CancelAcquireRequest
-	12,  // 60: lkactor.v1.Request.renew:type_name -> lkactor.v1.RenewRequest
-	14,  // 61: lkactor.v1.Request.release:type_name -> lkactor.v1.ReleaseRequest
-	18,  // 62: lkactor.v1.Request.write:type_name -> lkactor.v1.WriteRequest
-	20,  // 63: lkactor.v1.Request.delete:type_name -> lkactor.v1.DeleteRequest
-	71,  // 64: lkactor.v1.Request.revoke:type_name -> lkactor.v1.RevokeRequest
-	72,  // 65: lkactor.v1.Request.revoke_session:type_name -> lkactor.v1.RevokeSessionRequest
-	22,  // 66: lkactor.v1.Request.read:type_name -> lkactor.v1.ReadRequest
-	24,  // 67: lkactor.v1.Request.get_lock:type_name -> lkactor.v1.GetLockRequest
-	26,  // 68: lkactor.v1.Request.get_session:type_name -> lkactor.v1.GetSessionRequest
-	28,  // 69: lkactor.v1.Request.list_locks:type_name -> lkactor.v1.ListLocksRequest
-	30,  // 70: lkactor.v1.Request.list_sessions:type_name -> lkactor.v1.ListSessionsRequest
-	32,  // 71: lkactor.v1.Request.get_wait_chain:type_name -> lkactor.v1.GetWaitChainRequest
-	34,  // 72: lkactor.v1.Request.list_events:type_name -> lkactor.v1.ListEventsRequest
-	36,  // 73: lkactor.v1.Request.list_problems:type_name -> lkactor.v1.ListProblemsRequest
-	39,  // 74: lkactor.v1.Request.get_stats:type_name -> lkactor.v1.GetStatsRequest
-	16,  // 75: lkactor.v1.Request.mark_done:type_name -> lkactor.v1.MarkDoneRequest
-	73,  // 76: lkactor.v1.Request.resize:type_name -> lkactor.v1.ResizeRequest
-	74,  // 77: lkactor.v1.Response.error:type_name -> lkactor.v1.Error
-	2,   // 78: lkactor.v1.Response.open_session:type_name -> lkactor.v1.OpenSessionResponse
-	4,   // 79: lkactor.v1.Response.keep_alive:type_name -> lkactor.v1.KeepAliveResponse
-	6,   // 80: lkactor.v1.Response.close_session:type_name -> lkactor.v1.CloseSessionResponse
-	9,   // 81: lkactor.v1.Response.acquire:type_name -> lkactor.v1.AcquireResponse
-	11,  // 82: lkactor.v1.Response.cancel_acquire:type_name -> lkactor.v1.CancelAcquireResponse
-	13,  // 83: lkactor.v1.Response.renew:type_name -> lkactor.v1.RenewResponse
-	15,  // 84: lkactor.v1.Response.release:type_name -> lkactor.v1.ReleaseResponse
-	19,  // 85: lkactor.v1.Response.write:type_name -> lkactor.v1.WriteResponse
-	21,  // 86: lkactor.v1.Response.delete:type_name -> lkactor.v1.DeleteResponse
-	75,  // 87: lkactor.v1.Response.revoke:type_name -> lkactor.v1.RevokeResponse
-	76,  // 88: lkactor.v1.Response.revoke_session:type_name -> lkactor.v1.RevokeSessionResponse
-	23,  // 89: lkactor.v1.Response.read:type_name -> lkactor.v1.ReadResponse
-	25,  // 90: lkactor.v1.Response.get_lock:type_name -> lkactor.v1.GetLockResponse
-	27,  // 91: lkactor.v1.Response.get_session:type_name -> lkactor.v1.GetSessionResponse
-	29,  // 92: lkactor.v1.Response.list_locks:type_name -> lkactor.v1.ListLocksResponse
-	31,  // 93: lkactor.v1.Response.list_sessions:type_name -> lkactor.v1.ListSessionsResponse
-	33,  // 94: lkactor.v1.Response.get_wait_chain:type_name -> lkactor.v1.GetWaitChainResponse
-	35,  // 95: lkactor.v1.Response.list_events:type_name -> lkactor.v1.ListEventsResponse
-	37,  // 96: lkactor.v1.Response.list_problems:type_name -> lkactor.v1.ListProblemsResponse
-	40,  // 97: lkactor.v1.Response.get_stats:type_name -> lkactor.v1.GetStatsResponse
-	17,  // 98: lkactor.v1.Response.mark_done:type_name -> lkactor.v1.MarkDoneResponse
-	77,  // 99: lkactor.v1.Response.resize:type_name -> lkactor.v1.ResizeResponse
-	78,  // 100: lkactor.v1.GetSessionResponse.Blocked.waiter:type_name -> lkactor.v1.Waiter
-	70,  // 101: lkactor.v1.GetSessionResponse.Blocked.holder:type_name -> lkactor.v1.SessionInfo
-	78,  // 102: lkactor.v1.GetWaitChainResponse.Link.waiter:type_name -> lkactor.v1.Waiter
-	66,  // 103: lkactor.v1.GetWaitChainResponse.Link.lock:type_name -> lkactor.v1.Lock
-	66,  // 104: lkactor.v1.GetWaitChainResponse.Root.lock:type_name -> lkactor.v1.Lock
-	63,  // 105: lkactor.v1.GetWaitChainResponse.Root.holder:type_name -> lkactor.v1.Holder
-	58,  // 106: lkactor.v1.GetStatsResponse.Totals.longest_wait:type_name -> google.protobuf.Duration
-	58,  // 107: lkactor.v1.GetStatsResponse.Sample.mean_wait:type_name -> google.protobuf.Duration
-	58,  // 108: lkactor.v1.GetStatsResponse.Sample.max_wait:type_name -> google.protobuf.Duration
-	63,  // 109: lkactor.v1.GetStatsResponse.Blocker.holder:type_name -> lkactor.v1.Holder
-	58,  // 110: lkactor.v1.GetStatsResponse.Blocker.longest_wait:type_name -> google.protobuf.Duration
-	70,  // 111: lkactor.v1.GetStatsResponse.Blocker.chain_start:type_name -> lkactor.v1.SessionInfo
-	64,  // 112: lkactor.v1.GetStatsResponse.Blocker.min_hold:type_name -> lkactor.v1.MinHold
-	58,  // 113: lkactor.v1.GetStatsResponse.Blocker.longest_wait_behind:type_name -> google.protobuf.Duration
-	48,  // 114: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
-	1,   // 115: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
-	3,   // 116: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
-	5,   // 117: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
-	7,   // 118: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
-	10,  // 119: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
-	12,  // 120: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
-	14,  // 121: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
-	16,  // 122: lkactor.v1.LockService.MarkDone:input_type -> lkactor.v1.MarkDoneRequest
-	18,  // 123: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
-	20,  // 124: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
-	22,  // 125: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
-	24,  // 126: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
-	26,  // 127: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
-	28,  // 128: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
-	30,  // 129: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
-	32,  // 130: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
-	34,  // 131: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
-	36,  // 132: lkactor.v1.LockService.ListProblems:input_type -> lkactor.v1.ListProblemsRequest
-	39,  // 133: lkactor.v1.LockService.GetStats:input_type -> lkactor.v1.GetStatsRequest
-	41,  // 134: lkactor.v1.LockService.GetUser:input_type -> lkactor.v1.GetUserRequest
-	43,  // 135: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
-	45,  // 136: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
-	2,   // 137: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
-	4,   // 138: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
-	6,   // 139: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
-	9,   // 140: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
-	11,  // 141: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
-	13,  // 142: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
-	15,  // 143: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
-	17,  // 144: lkactor.v1.LockService.MarkDone:output_type -> lkactor.v1.MarkDoneResponse
-	19,  // 145: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
-	21,  // 146: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
-	23,  // 147: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
-	25,  // 148: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
-	27,  // 149: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
-	29,  // 150: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
-	31,  // 151: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
-	33,  // 152: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
-	35,  // 153: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
-	37,  // 154: lkactor.v1.LockService.ListProblems:output_type -> lkactor.v1.ListProblemsResponse
-	40,  // 155: lkactor.v1.LockService.GetStats:output_type -> lkactor.v1.GetStatsResponse
-	42,  // 156: lkactor.v1.LockService.GetUser:output_type -> lkactor.v1.GetUserResponse
-	44,  // 157: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
-	46,  // 158: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
-	137, // [137:159] is the sub-list for method output_type
-	115, // [115:137] is the sub-list for method input_type
-	115, // [115:115] is the sub-list for extension type_name
-	115, // [115:115] is the sub-list for extension extendee
-	0,   // [0:115] is the sub-list for field type_name
+	55,  // 48: lkactor.v1.GetStatsResponse.roots:type_name -> lkactor.v1.GetStatsResponse.Blocker
+	56,  // 49: lkactor.v1.GetUserResponse.roles:type_name -> lkactor.v1.GetUserResponse.RolesEntry
+	58,  // 50: lkactor.v1.GetUserResponse.max_ttl:type_name -> google.protobuf.Duration
+	69,  // 51: lkactor.v1.WatchResponse.events:type_name -> lkactor.v1.Event
+	47,  // 52: lkactor.v1.BatchRequest.requests:type_name -> lkactor.v1.Request
+	57,  // 53: lkactor.v1.BatchResponse.items:type_name -> lkactor.v1.BatchResponse.Item
+	1,   // 54: lkactor.v1.Request.open_session:type_name -> lkactor.v1.OpenSessionRequest
+	3,   // 55: lkactor.v1.Request.keep_alive:type_name -> lkactor.v1.KeepAliveRequest
+	5,   // 56: lkactor.v1.Request.close_session:type_name -> lkactor.v1.CloseSessionRequest
+	7,   // 57: lkactor.v1.Request.acquire:type_name -> lkactor.v1.AcquireRequest
+	10,  // 58: lkactor.v1.Request.cancel_acquire:type_name -> lkactor.v1.CancelAcquireRequest
+	12,  // 59: lkactor.v1.Request.renew:type_name -> lkactor.v1.RenewRequest
+	14,  // 60: lkactor.v1.Request.release:type_name -> lkactor.v1.ReleaseRequest
+	18,  // 61: lkactor.v1.Request.write:type_name -> lkactor.v1.WriteRequest
+	20,  // 62: lkactor.v1.Request.delete:type_name -> lkactor.v1.DeleteRequest
+	71,  // 63: lkactor.v1.Request.revoke:type_name -> lkactor.v1.RevokeRequest
+	72,  // 64: lkactor.v1.Request.revoke_session:type_name -> lkactor.v1.RevokeSessionRequest
+	22,  // 65: lkactor.v1.Request.read:type_name -> lkactor.v1.ReadRequest
+	24,  // 66: lkactor.v1.Request.get_lock:type_name -> lkactor.v1.GetLockRequest
+	26,  // 67: lkactor.v1.Request.get_session:type_name -> lkactor.v1.GetSessionRequest
+	28,  // 68: lkactor.v1.Request.list_locks:type_name -> lkactor.v1.ListLocksRequest
+	30,  // 69: lkactor.v1.Request.list_sessions:type_name -> lkactor.v1.ListSessionsRequest
+	32,  // 70: lkactor.v1.Request.get_wait_chain:type_name -> lkactor.v1.GetWaitChainRequest
+	34,  // 71: lkactor.v1.Request.list_events:type_name -> lkactor.v1.ListEventsRequest
+	36,  // 72: lkactor.v1.Request.list_problems:type_name -> lkactor.v1.ListProblemsRequest
+	39,  // 73: lkactor.v1.Request.get_stats:type_name -> lkactor.v1.GetStatsRequest
+	16,  // 74: lkactor.v1.Request.mark_done:type_name -> lkactor.v1.MarkDoneRequest
+	73,  // 75: lkactor.v1.Request.resize:type_name -> lkactor.v1.ResizeRequest
+	74,  // 76: lkactor.v1.Response.error:type_name -> lkactor.v1.Error
+	2,   // 77: lkactor.v1.Response.open_session:type_name -> lkactor.v1.OpenSessionResponse
+	4,   // 78: lkactor.v1.Response.keep_alive:type_name -> lkactor.v1.KeepAliveResponse
+	6,   // 79: lkactor.v1.Response.close_session:type_name -> lkactor.v1.CloseSessionResponse
+	9,   // 80: lkactor.v1.Response.acquire:type_name -> lkactor.v1.AcquireResponse
+	11,  // 81: lkactor.v1.Response.cancel_acquire:type_name -> lkactor.v1.CancelAcquireResponse
+	13,  // 82: lkactor.v1.Response.renew:type_name -> lkactor.v1.RenewResponse
+	15,  // 83: lkactor.v1.Response.release:type_name -> lkactor.v1.ReleaseResponse
+	19,  // 84: lkactor.v1.Response.write:type_name -> lkactor.v1.WriteResponse
+	21,  // 85: lkactor.v1.Response.delete:type_name -> lkactor.v1.DeleteResponse
+	75,  // 86: lkactor.v1.Response.revoke:type_name -> lkactor.v1.RevokeResponse
+	76,  // 87: lkactor.v1.Response.revoke_session:type_name -> lkactor.v1.RevokeSessionResponse
+	23,  // 88: lkactor.v1.Response.read:type_name -> lkactor.v1.ReadResponse
+	25,  // 89: lkactor.v1.Response.get_lock:type_name -> lkactor.v1.GetLockResponse
+	27,  // 90: lkactor.v1.Response.get_session:type_name -> lkactor.v1.GetSessionResponse
+	29,  // 91: lkactor.v1.Response.list_locks:type_name -> lkactor.v1.ListLocksResponse
+	31,  // 92: lkactor.v1.Response.list_sessions:type_name -> lkactor.v1.ListSessionsResponse
+	33,  // 93: lkactor.v1.Response.get_wait_chain:type_name -> lkactor.v1.GetWaitChainResponse
+	35,  // 94: lkactor.v1.Response.list_events:type_name -> lkactor.v1.ListEventsResponse
+	37,  // 95: lkactor.v1.Response.list_problems:type_name -> lkactor.v1.ListProblemsResponse
+	40,  // 96: lkactor.v1.Response.get_stats:type_name -> lkactor.v1.GetStatsResponse
+	17,  // 97: lkactor.v1.Response.mark_done:type_name -> lkactor.v1.MarkDoneResponse
+	77,  // 98: lkactor.v1.Response.resize:type_name -> lkactor.v1.ResizeResponse
+	78,  // 99: lkactor.v1.GetSessionResponse.Blocked.waiter:type_name -> lkactor.v1.Waiter
+	70,  // 100: lkactor.v1.GetSessionResponse.Blocked.holder:type_name -> lkactor.v1.SessionInfo
+	78,  // 101: lkactor.v1.GetWaitChainResponse.Link.waiter:type_name -> lkactor.v1.Waiter
+	66,  // 102: lkactor.v1.GetWaitChainResponse.Link.lock:type_name -> lkactor.v1.Lock
+	66,  // 103: lkactor.v1.GetWaitChainResponse.Root.lock:type_name -> lkactor.v1.Lock
+	63,  // 104: lkactor.v1.GetWaitChainResponse.Root.holder:type_name -> lkactor.v1.Holder
+	58,  // 105: lkactor.v1.GetStatsResponse.Totals.longest_wait:type_name -> google.protobuf.Duration
+	58,  // 106: lkactor.v1.GetStatsResponse.Sample.mean_wait:type_name -> google.protobuf.Duration
+	58,  // 107: lkactor.v1.GetStatsResponse.Sample.max_wait:type_name -> google.protobuf.Duration
+	63,  // 108: lkactor.v1.GetStatsResponse.Blocker.holder:type_name -> lkactor.v1.Holder
+	58,  // 109: lkactor.v1.GetStatsResponse.Blocker.longest_wait:type_name -> google.protobuf.Duration
+	70,  // 110: lkactor.v1.GetStatsResponse.Blocker.chain_start:type_name -> lkactor.v1.SessionInfo
+	64,  // 111: lkactor.v1.GetStatsResponse.Blocker.min_hold:type_name -> lkactor.v1.MinHold
+	58,  // 112: lkactor.v1.GetStatsResponse.Blocker.longest_wait_behind:type_name -> google.protobuf.Duration
+	48,  // 113: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
+	1,   // 114: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
+	3,   // 115: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
+	5,   // 116: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
+	7,   // 117: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
+	10,  // 118: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
+	12,  // 119: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
+	14,  // 120: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
+	16,  // 121: lkactor.v1.LockService.MarkDone:input_type -> lkactor.v1.MarkDoneRequest
+	18,  // 122: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
+	20,  // 123: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
+	22,  // 124: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
+	24,  // 125: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
+	26,  // 126: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
+	28,  // 127: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
+	30,  // 128: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
+	32,  // 129: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
+	34,  // 130: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
+	36,  // 131: lkactor.v1.LockService.ListProblems:input_type -> lkactor.v1.ListProblemsRequest
+	39,  // 132: lkactor.v1.LockService.GetStats:input_type -> lkactor.v1.GetStatsRequest
+	41,  // 133: lkactor.v1.LockService.GetUser:input_type -> lkactor.v1.GetUserRequest
+	43,  // 134: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
+	45,  // 135: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
+	2,   // 136: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
+	4,   // 137: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
+	6,   // 138: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
+	9,   // 139: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
+	11,  // 140: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
+	13,  // 141: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
+	15,  // 142: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
+	17,  // 143: lkactor.v1.LockService.MarkDone:output_type -> lkactor.v1.MarkDoneResponse
+	19,  // 144: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
+	21,  // 145: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
+	23,  // 146: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
+	25,  // 147: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
+	27,  // 148: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
+	29,  // 149: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
+	31,  // 150: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
+	33,  // 151: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
+	35,  // 152: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
+	37,  // 153: lkactor.v1.LockService.ListProblems:output_type -> lkactor.v1.ListProblemsResponse
+	40,  // 154: lkactor.v1.LockService.GetStats:output_type -> lkactor.v1.GetStatsResponse
+	42,  // 155: lkactor.v1.LockService.GetUser:output_type -> lkactor.v1.GetUserResponse
+	44,  // 156: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
+	46,  // 157: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
+	136, // [136:158] is the sub-list for method output_type
+	114, // [114:136] is the sub-list for method input_type
+	114, // [114:114] is the sub-list for extension type_name
+	114, // [114:114] is the sub-list for extension extendee
+	0,   // [0:114] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_lock_proto_init() }
