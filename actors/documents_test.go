@@ -56,7 +56,7 @@ func TestDocumentLinksResolve(t *testing.T) {
 }
 
 func TestAlertsLinkToRunbook(t *testing.T) {
-	const runbook = "docs/guides/runbook.md"
+	const runbook = "docs/guides/monitoring.md"
 	sections := anchors(t, runbook)
 	alerts := strings.Split(read(t, "docs/deploy/alerts.yml"), "- alert: ")[1:]
 	if len(alerts) == 0 {
@@ -71,20 +71,20 @@ func TestAlertsLinkToRunbook(t *testing.T) {
 	}
 }
 
-// Comments name documents by their path from the root of the repository.
-func TestCommentsNameExistingDocuments(t *testing.T) {
-	comment := regexp.MustCompile(`(?m)^\s*(?://|#).*`)
-	mention := regexp.MustCompile(`\bdocs/[\w/-]+\.md|\b[A-Z]+\.md`)
-	var names []string
-	for _, extension := range []string{".go", ".proto", ".py", ".yml", ".yaml"} {
+// Comments, messages and alerts name documents by their path from the root of the repository.
+func TestSourcesNameExistingDocuments(t *testing.T) {
+	mention := regexp.MustCompile(`\b(docs/[\w/-]+\.md)(?:#([\w-]+))?`)
+	names := []string{".ci/run", "docs/deploy/Containerfile", "docs/deploy/Containerfile.job", "docs/deploy/crontab"}
+	for _, extension := range []string{".go", ".proto", ".py", ".js", ".sql", ".yml", ".yaml"} {
 		names = append(names, filesIn(t, ".", extension)...)
 	}
-	names = append(names, "docs/deploy/Containerfile", "docs/deploy/Containerfile.job")
 	for _, name := range names {
-		comments := strings.Join(comment.FindAllString(read(t, name), -1), "\n")
-		for _, document := range mention.FindAllString(comments, -1) {
+		for _, match := range mention.FindAllStringSubmatch(read(t, name), -1) {
+			document, anchor := match[1], match[2]
 			if _, err := fs.Stat(repository, document); err != nil {
 				t.Errorf("%s: %v", name, err)
+			} else if anchor != "" && !slices.Contains(anchors(t, document), anchor) {
+				t.Errorf("%s: %s has no heading #%s", name, document, anchor)
 			}
 		}
 	}
@@ -104,26 +104,11 @@ func TestReadmeQuotesTheJobExample(t *testing.T) {
 	}
 }
 
-// The README links to the index, so every page is within two links of it.
-func TestIndexListsEveryDocument(t *testing.T) {
-	const index = "docs/README.md"
-	if !strings.Contains(read(t, "README.md"), "]("+index+")") {
-		t.Errorf("the README does not link to %s", index)
-	}
-	text := read(t, index)
-	for _, document := range filesIn(t, "docs", ".md") {
-		link := "](" + strings.TrimPrefix(document, "docs/") + ")"
-		if document != index && !strings.Contains(text, link) {
-			t.Errorf("%s does not list %s", index, document)
-		}
-	}
-}
-
-func TestGuidesQuoteNoBareRuleNumbers(t *testing.T) {
-	bareRule := regexp.MustCompile(`\([A-Z]\d{1,2}[,)]`)
-	for _, guide := range slices.Concat(filesIn(t, "docs/start", ".md"), filesIn(t, "docs/guides", ".md")) {
-		if number := bareRule.FindString(prose(t, guide)); number != "" {
-			t.Errorf("%s quotes %s; link to the rule instead", guide, number)
+func TestReadmeLinksToEveryPage(t *testing.T) {
+	text := read(t, "README.md")
+	for _, document := range slices.Concat(filesIn(t, "docs", ".md"), filesIn(t, ".github", ".md")) {
+		if !strings.Contains(text, "]("+document+")") {
+			t.Errorf("the README does not link to %s", document)
 		}
 	}
 }

@@ -11,7 +11,6 @@ import (
 	"maps"
 	"math"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"runtime"
@@ -156,13 +155,10 @@ func generate(repository fs.FS) (map[string]string, error) {
 	return files, nil
 }
 
-// Environment returns a sentence with the date, the commit and the kind of machine.
+// Environment returns a sentence with the date and the kind of machine.
 func Environment() string {
-	out, _ := exec.Command("git", "rev-parse", "--short", "HEAD").Output()
-	commit := cmp.Or(strings.TrimSpace(string(out)), "unknown")
 	date := time.Now().Format(time.DateOnly)
-	return fmt.Sprintf("Measured on %s at commit %s with %s on %d %s cores.",
-		date, commit, runtime.Version(), runtime.NumCPU(), runtime.GOARCH)
+	return fmt.Sprintf("Measured on %s with %s on %d %s cores.", date, runtime.Version(), runtime.NumCPU(), runtime.GOARCH)
 }
 
 // Percentile returns the p-th percentile of a non-empty sample by nearest rank, for 0 < p <= 100.

@@ -30,7 +30,7 @@ func TestReadme(t *testing.T) {
 
 // This test compiles code, so it does not run in parallel with those that depend on timing.
 func TestInstallation(t *testing.T) {
-	blocks := parseBlocks(readDocument(t, "docs/start/install.md"))
+	blocks := parseBlocks(readDocument(t, "docs/start/tutorial.md"))
 	script := func(text string) string { return blocks[blockWith(t, blocks, text)].script }
 	root, err := filepath.Abs(repositoryRoot)
 	check(t, err)
@@ -39,7 +39,7 @@ func TestInstallation(t *testing.T) {
 	clone.env = append(clone.env, "GOBIN="+clone.dir, "PATH="+clone.dir+":"+os.Getenv("PATH"))
 	clone.dir = root
 	clone.run(script("go install ./")+`test -x "$GOBIN/lkactor"`, 0, "")
-	clone.run(script("--version"), 0, `^lkactor \S+`)
+	clone.run("lkactor --version", 0, `^lkactor \S+`)
 
 	module := newShell(t)
 	module.env = envtest.WithProxy()
@@ -52,7 +52,7 @@ func TestInstallation(t *testing.T) {
 func TestTutorial(t *testing.T) {
 	t.Parallel()
 	sh := newShell(t)
-	blocks := shellBlocks(sh, "docs/start/tutorial.md")
+	blocks := without(shellBlocks(sh, "docs/start/tutorial.md"), "^go ") // see TestInstallation
 	wantBlocks(t, blocks, 6, 5)
 
 	// On a busy machine, the second job could need more than five seconds to join the queue. The

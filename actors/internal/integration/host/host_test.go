@@ -34,7 +34,7 @@ func TestHostOfAllClusterProvidersStillBuilds(t *testing.T) {
 			runGo(t, "get", protoActor+"@"+version)
 			addImports(t, "providers", protoActor+"/cluster/clusterproviders", "automanaged", "consul", "etcd", "k8s", "zk")
 
-			// These are the steps of install.md. The journal must come last, because importing it
+			// These are the steps of the tutorial. The journal must come last, because importing it
 			// raises more versions, and can thereby repair what the engine alone has broken.
 			runGo(t, "mod", "edit", "-replace", lkactor+"="+clone)
 			addImports(t, "engine", lkactor, "actors", "actors/job")
@@ -47,15 +47,15 @@ func TestHostOfAllClusterProvidersStillBuilds(t *testing.T) {
 	}
 }
 
-// supportedVersions returns the oldest and the newest Proto.Actor that install.md names.
+// supportedVersions returns the oldest and the newest Proto.Actor that the tutorial names.
 func supportedVersions(t *testing.T, clone string) []string {
-	guide, err := os.ReadFile(filepath.Join(clone, "docs/start/install.md"))
+	guide, err := os.ReadFile(filepath.Join(clone, "docs/start/tutorial.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	match := regexp.MustCompile("Proto.Actor from `(.+?)` to `(.+?)`").FindStringSubmatch(string(guide))
 	if match == nil {
-		t.Fatal("install.md names no versions of Proto.Actor")
+		t.Fatal("the tutorial names no versions of Proto.Actor")
 	}
 	return match[1:]
 }

@@ -9,6 +9,10 @@
 //
 //	go test -C actors/internal/integration -tags integration -count 1 ./network
 //
-// By default, they use few jobs and lose no packet by chance. docs/internals/testing.md has the
-// flags for measurements.
+// By default, they use few jobs and lose no packet by chance. On an idle machine, flags turn them
+// into measurements. TestSafeTTL then prints how many jobs a failover stops for each TTL and round
+// trip:
+//
+//	go test -tags integration -v -count 5 -timeout 30m -run Distant -jobs 36 -loss 0.01 -member-rtt 120ms
+//	go test -tags integration -v -timeout 30m -run SafeTTL -ttl 6s,15s -rtt 50ms,1s -loss 0.01
 package network
