@@ -4,6 +4,7 @@ import asyncio
 import itertools
 import random
 import re
+import runpy
 from collections import Counter
 from contextlib import closing
 
@@ -20,6 +21,7 @@ import lkactor
 
 INSTALL = (GUIDES / "../deploy/fence.sql").read_text()
 GUIDE = (GUIDES / "fencing.md").read_text()
+EXAMPLES = GUIDES / "../examples/orm"
 SCOPE = "exports/daily"
 FENCE = f"SELECT lkactor_fence('{SCOPE}', 2)"
 STALE = f"SELECT lkactor_fence('{SCOPE}', 1)"
@@ -271,7 +273,8 @@ def engine(request, owner):
 
 def test_sqlalchemy_example(ports, monkeypatch, owner, engine, capsys):
     def run(day):
-        exec(example("from sqlalchemy"), {"engine": engine, "Export": Export, "day": day})
+        save = runpy.run_path(str(EXAMPLES / "with_sqlalchemy.py"))["save"]
+        save(lkactor.Client(), engine, Export(day=day, total=1042))
 
     # These tokens do not fit the type that SQLAlchemy gives a small integer.
     with Server(next(ports), "--memory", "--token-floor", "auto") as server:
@@ -303,7 +306,7 @@ def test_fenced_refuses_orms_and_asynchronous_connections(url, engine):
 def test_django(server, owner):
     # Django's settings are global, so it gets a process of its own.
     code = f"""
-        import django, lkactor, pytest
+        import django, lkactor, pytest, runpy
         from django.conf import settings
         from django.db import DatabaseError, connection, migrations, models
 
@@ -322,7 +325,8 @@ def test_django(server, owner):
                 db_table = "export"
 
         def run(day):
-            exec({example("from django")!r}, dict(Export=Export, day=day))
+            save = runpy.run_path({str(EXAMPLES / "with_django.py")!r})["save"]
+            save(lkactor.Client(), Export(day=day, total=1042))
 
         run(1)
         connection.cursor().execute("SELECT lkactor_fence('{SCOPE}', 10)")  # outside atomic
