@@ -49,7 +49,7 @@ def dump(self: Task, table: str) -> None:
     keeps the lock until it has finished.
     """
     lock = ["lkactor", "run", "--name", "dump", "--lock", f"tables/{table}", "--wait", "0s", "--"]
-    result = subprocess.run([*lock, "sh", "-c", DUMP, table])
+    result = subprocess.run([*lock, "sh", "-c", DUMP, table], check=False)
     if result.returncode in (69, 75, 79):  # unreachable, locked, or lost
         raise self.retry()
     result.check_returncode()
