@@ -13,7 +13,8 @@ import (
 // This test compiles code, so it does not run in parallel with those that depend on timing.
 func TestEmbeddedEngineGuide(t *testing.T) {
 	sh := newShell(t)
-	blocks := shellBlocks(sh, "docs/guides/actors-operations.md")
+	blocks := shellBlocks(sh, "docs/guides/embedding.md")
+	blocks = blocks[:blockWith(t, blocks, "./cluster")]
 	wantBlocks(t, blocks, 4, 3)
 
 	// The example is built first, because killing "go run" would leave it running.

@@ -32,20 +32,11 @@ func TestGuideShowsTheCode(t *testing.T) {
 	for _, name := range names {
 		examples.WriteString(indentation.ReplaceAllString(read(t, name), ""))
 	}
-	documents := []string{
-		"guides/actors.md", "guides/actors-cluster.md", "guides/actors-operations.md", "guides/actors-testing.md",
-		"reference/jobs.md",
-	}
-	for _, document := range documents {
+	for _, document := range []string{"guides/actors.md", "guides/embedding.md"} {
 		for _, block := range goBlock.FindAllStringSubmatch(read(t, "../../"+document), -1) {
 			if !strings.Contains(examples.String(), indentation.ReplaceAllString(block[1], "")) {
 				t.Errorf("no example has this code of %s:\n%s", document, block[1])
 			}
-		}
-	}
-	for name, guide := range map[string]string{"../first/main.go": "actors.md", "main_test.go": "actors-testing.md"} {
-		if !strings.Contains(read(t, "../../guides/"+guide), "```go\n"+read(t, name)+"```") {
-			t.Errorf("%s does not show all of %s", guide, name)
 		}
 	}
 }

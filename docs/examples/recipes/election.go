@@ -1,4 +1,4 @@
-// Package recipes contains the Go code of docs/guides/go-recipes.md. Copy it into your program.
+// Package recipes contains files to copy into your program. See docs/guides/go.md.
 package recipes
 
 import (
@@ -11,6 +11,11 @@ import (
 
 // Campaign waits until this process is the leader, calls lead, and resigns when lead returns.
 // The context passed to lead is canceled when ctx is done or the leadership is lost.
+// Call Campaign again, after a pause, to remain a candidate. A leader that dies is replaced after
+// its session's TTL.
+//
+// Fence the leader's writes with the token that lead receives. A frozen leader can resume and still
+// act as the leader. So can one that is cut off and needs over 250 ms to stop, whatever its TTL.
 func Campaign(ctx context.Context, c *client.Client, lock, address string,
 	lead func(context.Context, client.Token) error,
 ) error {
@@ -34,6 +39,7 @@ func Campaign(ctx context.Context, c *client.Client, lock, address string,
 var ErrNoLeader = errors.New("no leader")
 
 // Leader returns the address of the current leader, or ErrNoLeader.
+// Followers need only the viewer role, and call it again when a request to the leader fails.
 func Leader(ctx context.Context, c *client.Client, lock string) (string, error) {
 	state, err := admin.New(c).GetLock(ctx, lock)
 	if err != nil {

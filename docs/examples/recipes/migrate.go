@@ -12,6 +12,19 @@ import (
 // Migrate applies the steps that a PostgreSQL database has not applied yet, each in its own
 // transaction. Steps are identified by lock and position, so later releases must keep the lock's
 // name, and may only append to the list.
+//
+// Every replica calls Migrate at startup. If one fails or dies, the next resumes at that step. One
+// that freezes inside a step blocks its successor; docs/guides/fencing.md says how to limit that.
+// Components that share a schema each need their own lock. If two of them create the table
+// migrations concurrently, one can fail before its first step, and must be started again.
+//
+// A step that changes search_path or the role must reset it, because the record is written
+// afterwards. A step with its own COMMIT or ROLLBACK fails with sqlfence.ErrTxEnded, and the rest of
+// it was not fenced: check how much was applied, and whether migrations has its record.
+//
+// For a step that cannot run in a transaction, such as CREATE INDEX CONCURRENTLY, put
+// "lkactor run --lock NAME --" in front of a migration tool. That is not fenced, and a statement can
+// outlive its run.
 func Migrate(ctx context.Context, c *client.Client, lock string, db *sql.DB, steps []string) error {
 	return c.WithLock(ctx, lock, func(ctx context.Context, lease *client.Lease) error {
 		fence := sqlfence.New(db, sqlfence.PostgreSQL)

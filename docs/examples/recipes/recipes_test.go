@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"os"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -53,19 +51,6 @@ func newClient(t *testing.T) *client.Client {
 	c := newEngine(t).Client()
 	t.Cleanup(func() { check(t, c.Close()) })
 	return c
-}
-
-func TestDocumentShowsTheCode(t *testing.T) {
-	document, err := os.ReadFile("../../guides/go-recipes.md")
-	check(t, err)
-	for _, name := range []string{"election.go", "gocron.go", "migrate.go"} {
-		source, err := os.ReadFile(name)
-		check(t, err)
-		_, code, _ := strings.Cut(string(source), "\n)\n\n")
-		if !strings.Contains(string(document), "```go\n"+code+"```") {
-			t.Errorf("go-recipes.md differs from the code after the imports of %s", name)
-		}
-	}
 }
 
 // wantNoFailedJobs checks that the service has recorded no outcome other than success.
