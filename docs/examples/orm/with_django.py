@@ -8,9 +8,8 @@ In tests, begin setUpClass with DROP TRIGGER IF EXISTS, but only if the database
 "test_", because some tests run without a test database.
 """
 
-from django.db import DatabaseError, connection, models, transaction
-
 import lkactor
+from django.db import DatabaseError, connection, models, transaction
 
 
 def save(client: lkactor.Client, row: models.Model) -> None:

@@ -1,8 +1,7 @@
 """Fences a write with SQLAlchemy, on psycopg or psycopg2. See docs/guides/fencing.md."""
 
-from sqlalchemy import Engine, exc, func, orm, select
-
 import lkactor
+from sqlalchemy import Engine, exc, func, orm, select
 
 
 def save(client: lkactor.Client, engine: Engine, row: object) -> None:
