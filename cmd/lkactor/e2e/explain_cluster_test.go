@@ -65,8 +65,8 @@ func TestIncidentGuideRecipes(t *testing.T) {
 	t.Parallel()
 	sh := newShell(t)
 	check(t, os.CopyFS(sh.dir, os.DirFS(filepath.Join(repositoryRoot, "docs/examples/incidents"))))
-	blocks := shellBlocks(sh, "docs/guides/incidents.md")
-	wantBlocks(t, blocks, 3, 3)
+	blocks := shellBlocks(sh, "docs/guides/history.md")
+	wantBlocks(t, blocks, 1, 1)
 	runBlocks(sh, blocks)
 
 	// A server's directory also has compressed files and other ones.

@@ -84,7 +84,7 @@ func TestConsoleBlocks(t *testing.T) {
 		}
 		return fmt.Sprintf("```console\n$ lkactor %s\n%s```", line, &out)
 	}
-	for guide, want := range map[string]int{"incidents.md": 3, "replay.md": 2} {
+	for guide, want := range map[string]int{"history.md": 2, "replay.md": 2} {
 		document := filepath.Join("../../guides", guide)
 		text := readFile(t, document)
 		got := len(block.FindAllString(text, -1))
