@@ -179,7 +179,7 @@ func TestRunbookClearsDatedLocks(t *testing.T) {
 	sh.run("lkactor locks --stored --contended", 64, "cannot be combined")
 	sh.run("lkactor locks --stored --host a", 64, "cannot be combined")
 
-	blocks := parseBlocks(readDocument(t, "docs/guides/runbook.md"))
+	blocks := parseBlocks(readDocument(t, "docs/guides/monitoring.md"))
 	pipeline := blocks[blockWith(t, blocks, "once clear")].script
 	sh.run(pipeline, 0, `^(Removed 1 value from .*2025.*\n){2}$`)
 	sh.run(pipeline, 0, "^$")

@@ -17,14 +17,14 @@ tests:
           - exp_labels: {job: lkactor, instance: b}
             exp_annotations:
               summary: "The lock server b is down. A cluster of three tolerates one failure."
-              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#lockserverdown
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/monitoring.md#lockserverdown
       - {alertname: LockServiceHasNoLeader, eval_time: 4m}
       - alertname: LockServiceHasNoLeader
         eval_time: 6m
         exp_alerts:
           - exp_annotations:
               summary: "The cluster has no quorum, so locks cannot be acquired or kept alive."
-              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#lockservicehasnoleader
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/monitoring.md#lockservicehasnoleader
   - name: a failover overlaps for one scrape, and then a second cluster appears
     interval: 1m
     input_series:
@@ -38,7 +38,7 @@ tests:
         exp_alerts:
           - exp_annotations:
               summary: "2 servers act as the leader, so two jobs can hold the same lock."
-              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#lockservicehastwoleaders
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/monitoring.md#lockservicehastwoleaders
   - name: the only server is down
     interval: 1m
     input_series:
@@ -50,7 +50,7 @@ tests:
         exp_alerts:
           - exp_annotations:
               summary: "The cluster has no quorum, so locks cannot be acquired or kept alive."
-              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#lockservicehasnoleader
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/monitoring.md#lockservicehasnoleader
   - name: all three servers report 30 waiting jobs, and then 60
     interval: 1m
     input_series:
@@ -64,7 +64,7 @@ tests:
         exp_alerts:
           - exp_annotations:
               summary: "60 jobs have been waiting for locks. The console shows what blocks them."
-              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#jobswaitforlocks
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/monitoring.md#jobswaitforlocks
   - name: leases are released, and then they expire
     interval: 1m
     input_series:
@@ -78,7 +78,7 @@ tests:
         exp_alerts:
           - exp_annotations:
               summary: "30 leases expired: jobs are dying or cannot reach the service."
-              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#leasesexpiring
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/monitoring.md#leasesexpiring
   - name: the server rejects a request
     interval: 1m
     input_series:
@@ -91,7 +91,7 @@ tests:
           - exp_labels: {user: etl, limit: leases}
             exp_annotations:
               summary: "Requests of user 'etl' exceed the leases limit."
-              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#lockserveroverloaded
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/monitoring.md#lockserveroverloaded
   - name: a reload fails briefly, and then for good
     interval: 1m
     input_series:
@@ -104,7 +104,7 @@ tests:
           - exp_labels: {instance: a, files: auth.yaml}
             exp_annotations:
               summary: "a cannot reload auth.yaml and uses the previous contents."
-              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#lockserverreloadfailed
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/monitoring.md#lockserverreloadfailed
   - name: a certificate expires in 30 days and 5 minutes
     interval: 1m
     input_series:
@@ -117,7 +117,7 @@ tests:
           - exp_labels: {instance: a, file: a.pem}
             exp_annotations:
               summary: "A certificate in a.pem on a expires within 30 days."
-              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#lockservercertificateexpiring
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/monitoring.md#lockservercertificateexpiring
   - name: one job waits for more than 30 minutes, through a failover
     interval: 1m
     input_series:
@@ -130,7 +130,7 @@ tests:
         exp_alerts:
           - exp_annotations:
               summary: "A job has waited 32m 0s for a lock. Run 'lkactor why' to see what blocks it."
-              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#jobisstuck
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/monitoring.md#jobisstuck
   - name: a member drops operations from its history
     interval: 1m
     input_series:
@@ -143,7 +143,7 @@ tests:
           - exp_labels: {instance: a}
             exp_annotations:
               summary: "a cannot write its history. Check its disk."
-              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#lockhistoryhasgap
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/monitoring.md#lockhistoryhasgap
       - {alertname: LockHistoryHasGap, eval_time: 30m}
   - name: a member restarts for three minutes, and later stops taking part
     interval: 1m
@@ -161,13 +161,13 @@ tests:
           - exp_labels: {instance: b}
             exp_annotations:
               summary: "b runs, but takes no part in the cluster. Run 'lkactor cluster status'."
-              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#lockservernotready
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/monitoring.md#lockservernotready
       - alertname: LockServiceLostRedundancy
         eval_time: 15m
         exp_alerts:
           - exp_annotations:
               summary: "The cluster lacks 1 of its members. Another failure may stop it."
-              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#lockservicelostredundancy
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/monitoring.md#lockservicelostredundancy
   - name: a job refuses the other machines at its start, and the next run two hours later
     interval: 1m
     input_series:
@@ -179,7 +179,7 @@ tests:
         exp_alerts:
           - exp_annotations:
               summary: "A job was skipped because its lock had been held for 2h 0m 0s. Run 'lkactor why'."
-              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#jobsareskipped
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/monitoring.md#jobsareskipped
   - name: a short pause is intended, and a long one may have been forgotten
     interval: 1m
     input_series:
@@ -192,7 +192,7 @@ tests:
         exp_alerts:
           - exp_annotations:
               summary: "Pools have been paused for an hour. Run 'lkactor pool list' to see who paused them."
-              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#poolispaused
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/monitoring.md#poolispaused
   - name: one user's records pass 80 % of the quota, and the leader changes
     interval: 1m
     input_series:
@@ -212,7 +212,7 @@ tests:
           - exp_labels: {user: etl, limit: stored_bytes}
             exp_annotations:
               summary: "User 'etl' uses 81% of its stored_bytes quota. Run 'lkactor locks --stored'."
-              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#storequotanearlyfull
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/monitoring.md#storequotanearlyfull
       - {alertname: JobQuotaFull, eval_time: 120m}
   - name: a burst fills a quota briefly, and then two quotas stay full while jobs come and go
     interval: 1m
@@ -231,11 +231,11 @@ tests:
           - exp_labels: {user: etl, limit: sessions}
             exp_annotations:
               summary: "The sessions quota of user 'etl' is full, so its new jobs wait. Run 'lkactor why'."
-              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#jobquotafull
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/monitoring.md#jobquotafull
           - exp_labels: {user: web, limit: leases}
             exp_annotations:
               summary: "The leases quota of user 'web' is full, so its new jobs wait. Run 'lkactor why'."
-              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#jobquotafull
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/monitoring.md#jobquotafull
   - name: an embedded engine is scraped too, while the service loses a member and then its leader
     interval: 1m
     input_series:
@@ -252,13 +252,13 @@ tests:
         exp_alerts:
           - exp_annotations:
               summary: "The cluster lacks 1 of its members. Another failure may stop it."
-              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#lockservicelostredundancy
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/monitoring.md#lockservicelostredundancy
       - alertname: LockServiceHasNoLeader
         eval_time: 10m
         exp_alerts:
           - exp_annotations:
               summary: "The cluster has no quorum, so locks cannot be acquired or kept alive."
-              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#lockservicehasnoleader
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/monitoring.md#lockservicehasnoleader
   - name: long after a rejection, one scrape fails, and later Prometheus is down for ten minutes
     interval: 1m
     input_series:
@@ -281,5 +281,5 @@ tests:
           - exp_labels: {user: etl, limit: leases}
             exp_annotations:
               summary: "Requests of user 'etl' exceed the leases limit."
-              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/runbook.md#lockserveroverloaded
+              runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/monitoring.md#lockserveroverloaded
       - {alertname: LockServerOverloaded, eval_time: 31m, exp_alerts: *overloaded}

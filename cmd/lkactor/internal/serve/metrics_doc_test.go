@@ -18,7 +18,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 )
 
-var updateDocs = flag.Bool("update-docs", false, "regenerate the table in docs/reference/metrics.md")
+var updateDocs = flag.Bool("update-docs", false, "regenerate the table in docs/guides/monitoring.md")
 
 // An eagerMeter gives each instrument a value, because Prometheus omits those that have none.
 type eagerMeter struct{ metric.Meter }
@@ -82,7 +82,7 @@ func TestMetricsDocument(t *testing.T) {
 		table += fmt.Sprintf("| `%s` | %s | %s |\n", match[1], match[3], match[2])
 	}
 
-	const document = "../../../../docs/reference/metrics.md"
+	const document = "../../../../docs/guides/monitoring.md"
 	text, err := os.ReadFile(document)
 	must(err)
 	introduction, _, _ := strings.Cut(string(text), header)
