@@ -4,12 +4,12 @@ package e2e
 
 import "strings"
 
-// checkRestore continues TestKubernetes with the last blocks of the document. The last job had the
+// checkRestore continues TestKubernetes with the blocks about a restore. The last job had the
 // given token.
-func checkRestore(k *kubelet, blocks []string, asAdmin, runJob string, token int64) {
-	stopMembers := blocks[0]
-	restore := blocks[1]
-	addMembers := blocks[2]
+func checkRestore(k *kubelet, guide []shellBlock, asAdmin, runJob string, token int64) {
+	stopMembers := scriptWith(k.t, guide, "--replicas=0")
+	restore := scriptWith(k.t, guide, "generic lkactor-backup")
+	addMembers := scriptWith(k.t, guide, "cluster add")
 	nextJob := func(name string) {
 		script := strings.ReplaceAll(runJob, "export-now", name)
 		k.complete(k.startScript(script))
@@ -28,13 +28,13 @@ func checkRestore(k *kubelet, blocks []string, asAdmin, runJob string, token int
 }
 
 // checkMoveToSingleServer restores another server's backup on a single server that has just been
-// deployed. It changes the last blocks of the document as their text says.
-func checkMoveToSingleServer(k *kubelet, blocks []string, asAdmin string) {
+// deployed. It changes the blocks about a restore as their text says.
+func checkMoveToSingleServer(k *kubelet, guide []shellBlock, asAdmin string) {
 	backUpOldSetup(k.shell, "monday.backup")
 	forSingleServer := strings.NewReplacer("lkactor-{0,1,2}", "lkactor-0", "--replicas=3", "--replicas=1")
-	stopServer := forSingleServer.Replace(blocks[0])
-	restore := forSingleServer.Replace(blocks[1])
-	_, resumeJobs, _ := strings.Cut(blocks[2], "\ndone\n") // there are no members to add
+	stopServer := forSingleServer.Replace(scriptWith(k.t, guide, "--replicas=0"))
+	restore := forSingleServer.Replace(scriptWith(k.t, guide, "generic lkactor-backup"))
+	_, resumeJobs, _ := strings.Cut(scriptWith(k.t, guide, "cluster add"), "\ndone\n") // there are no members to add
 
 	k.complete(k.startScript(stopServer))
 	k.complete(k.startScript(restore))

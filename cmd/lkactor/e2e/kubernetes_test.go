@@ -22,6 +22,12 @@ var memberPods = []string{"lkactor-0", "lkactor-1", "lkactor-2"}
 
 func podEndpoint(name string) string { return name + ".lkactor.lkactor.svc:7411" }
 
+// scriptWith returns the commands of the first block that contains text.
+func scriptWith(t *testing.T, blocks []shellBlock, text string) string {
+	t.Helper()
+	return blocks[blockWith(t, blocks, text)].script
+}
+
 // TestKubernetes follows docs/guides/kubernetes.md on a real control plane. It needs root.
 func TestKubernetes(t *testing.T) {
 	if os.Getenv(inNamespace) == "" {
@@ -36,23 +42,20 @@ func TestKubernetes(t *testing.T) {
 		return
 	}
 	k := startControlPlane(t)
-	blocks := codeBlocks(t, "docs/guides/kubernetes.md", "sh")
-	if len(blocks) != 14 {
-		t.Fatalf("the document has %d command blocks, want 14", len(blocks))
-	}
-	runJob := blocks[2]
-	addUser := blocks[5]
-	showStatus := strings.Replace(blocks[4], "localhost:7411", podEndpoint("lkactor-0"), 1)
+	guide := parseBlocks(readDocument(t, "docs/guides/kubernetes.md"))
+	runJob := scriptWith(t, guide, "create job export-now")
+	addUser := scriptWith(t, guide, "key create reports")
+	showStatus := strings.Replace(scriptWith(t, guide, "export LKACTOR_SERVER"), "localhost:7411", podEndpoint("lkactor-0"), 1)
 	// The status fails while a member is missing, so it must not precede the steps that add one.
 	asAdmin := strings.Replace(showStatus, "lkactor cluster status\n", "", 1)
 	// The namespace is left over from the single server.
-	createSecrets := strings.Replace(blocks[6], "kubectl create namespace lkactor\n", "", 1)
-	apply := blocks[7]
-	restart := blocks[8]
-	deleteVolume := blocks[9]
-	replace := blocks[10]
+	createSecrets := strings.Replace(scriptWith(t, guide, "generic lkactor-members"), "kubectl create namespace lkactor\n", "", 1)
+	apply := scriptWith(t, guide, "apply -k docs/deploy/cluster")
+	restart := scriptWith(t, guide, "--for=condition=Ready &&")
+	deleteVolume := scriptWith(t, guide, "delete --wait=false")
+	replace := scriptWith(t, guide, "cluster replace")
 
-	token := checkSingleServer(k, blocks[1:5], blocks[11:])
+	token := checkSingleServer(k, guide)
 
 	k.dnsReady.Store(false)
 	k.run(createSecrets, 0, "")
@@ -104,16 +107,16 @@ func TestKubernetes(t *testing.T) {
 	}
 
 	stopLoad()
-	checkRestore(k, blocks[11:], asAdmin, runJob, token+1)
+	checkRestore(k, guide, asAdmin, runJob, token+1)
 }
 
 // checkSingleServer follows the blocks about the single server, moves another server's state to it,
 // and finally deletes everything but the namespace. It returns the token of the example job.
-func checkSingleServer(k *kubelet, blocks, restoreBlocks []string) int64 {
-	start := blocks[0]
-	runJob := strings.ReplaceAll(blocks[1], "export-now", "export-single")
-	restart := blocks[2]
-	showStatus := strings.Replace(blocks[3], "localhost:7411", "lkactor.lkactor.svc:7411", 1)
+func checkSingleServer(k *kubelet, guide []shellBlock) int64 {
+	start := scriptWith(k.t, guide, "apply -k docs/deploy/single")
+	runJob := strings.ReplaceAll(scriptWith(k.t, guide, "create job export-now"), "export-now", "export-single")
+	restart := scriptWith(k.t, guide, "time kubectl")
+	showStatus := strings.Replace(scriptWith(k.t, guide, "export LKACTOR_SERVER"), "localhost:7411", "lkactor.lkactor.svc:7411", 1)
 	asAdmin := strings.Replace(showStatus, "lkactor cluster status\n", "", 1)
 
 	k.syncRecords()
@@ -121,7 +124,7 @@ func checkSingleServer(k *kubelet, blocks, restoreBlocks []string) int64 {
 	k.complete(k.startScript(start))
 	// Check the manifest's token floor now, because a restore sets its own.
 	k.run(asAdmin+"lkactor run --lock fresh -- printenv LKACTOR_TOKEN", 0, `^\d{16}\n`)
-	checkMoveToSingleServer(k, restoreBlocks, asAdmin)
+	checkMoveToSingleServer(k, guide, asAdmin)
 	k.complete(k.startScript(runJob))
 	token := checkJobOutput(k, "export-single", 1)
 	k.run(showStatus, 0, "standalone")
