@@ -14,9 +14,9 @@
 // the endpoints in random order, so that a fleet spreads over the members. It has each of them
 // twice, and at least four routes, so a silent connection or a load balancer needs no special case.
 //
-//  1. Send the request on the current route. If it has no answer after its retry interval (step 1
-//     of the algorithm in docs/reference/protocol.md), send it on the next route too, and leave the
-//     first attempt running. With five members, add two routes, because two can fail together.
+//  1. Send the request on the current route. If it has no answer after its retry interval, send it on
+//     the next route too, and leave the first attempt running. With five members, add two routes,
+//     because two can fail together.
 //  2. Add another route after a time t, then after 2t, 4t and 8t. t is what a new route needs: 1 s
 //     for a lost packet, plus three times the latency of the fastest response so far. The first of
 //     these routes is the second route to the current member, the only member known to be
