@@ -156,4 +156,5 @@ func TestDocumentedQuotasAreTheDefaults(t *testing.T) {
 
 func TestUsersGuide(t *testing.T) { runGuide(t, "users", "", 3, 0) }
 
-func TestMonitoringGuide(t *testing.T) { runGuide(t, "monitoring", "", 3, 0) }
+// TestRunbookClearsDatedLocks runs the remaining block.
+func TestMonitoringGuide(t *testing.T) { runGuide(t, "monitoring", "once clear", 3, 0) }
