@@ -18,8 +18,8 @@ type task struct {
 	after []*task
 	work  func(context.Context, *client.Lease) error
 
-	once sync.Once
-	err  error
+	once   sync.Once
+	result errgroup.Group
 }
 
 // runAll runs the tasks and their dependencies concurrently, and returns the first error.
@@ -27,8 +27,8 @@ func runAll(ctx context.Context, c *client.Client, tasks ...*task) error {
 	var group errgroup.Group
 	for _, t := range tasks {
 		group.Go(func() error {
-			t.once.Do(func() { t.err = t.run(ctx, c) })
-			return t.err
+			t.once.Do(func() { t.result.Go(func() error { return t.run(ctx, c) }) })
+			return t.result.Wait()
 		})
 	}
 	return group.Wait()

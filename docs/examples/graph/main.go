@@ -26,7 +26,7 @@ func schedule(ctx context.Context, databaseURL string) error {
 	if err != nil {
 		return err
 	}
-	defer engine.Stop(ctx)
+	defer func() { _ = engine.Stop(ctx) }()
 
 	db, err := sql.Open("pgx", databaseURL)
 	if err != nil {
