@@ -6,7 +6,7 @@ import (
 	"net/http"
 )
 
-// consoleFiles is the web console, an ordinary client of the JSON API. See docs/guides/console.md.
+// consoleFiles is the web console, an ordinary client of the JSON API.
 //
 //go:embed console
 var consoleFiles embed.FS

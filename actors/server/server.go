@@ -58,7 +58,7 @@ const (
 // Quota of type [actors.Quota]; see [access.User]. It must not be modified once it is in use.
 type User = access.User
 
-// A Role is a set of permissions on the locks with some prefix. See docs/reference/roles.md.
+// A Role is a set of permissions on the locks with some prefix. See docs/guides/users.md.
 type Role = access.Role
 
 // Each role includes the ones before it. The zero value permits nothing.

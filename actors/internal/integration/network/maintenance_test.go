@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// The CA of the servers is replaced as docs/guides/certificates.md describes. Connections stay open
+// The CA of the servers is replaced as docs/guides/cluster.md describes. Connections stay open
 // through that, so the jobs need the new CA only when the members restart.
 func TestReplaceCA(t *testing.T) {
 	t.Parallel()
