@@ -33,8 +33,8 @@ func schedule(ctx context.Context, databaseURL string) error {
 		return err
 	}
 	defer db.Close()
-	fence := sqlfence.New(db, sqlfence.PostgreSQL)
-	if err := fence.CreateSchema(ctx); err != nil {
+	store := sqlfence.New(db, sqlfence.PostgreSQL)
+	if err := store.CreateSchema(ctx); err != nil {
 		return err
 	}
 
@@ -42,7 +42,7 @@ func schedule(ctx context.Context, databaseURL string) error {
 	build := func(table, query string, after ...*task) *task {
 		work := func(ctx context.Context, l *client.Lease) error {
 			log.Println("building", table, "with token", l.Token())
-			return fence.Guard(ctx, l.Scope(), l.Token(), func(tx *sql.Tx) error {
+			return store.Guard(ctx, l.Scope(), l.Token(), func(tx *sql.Tx) error {
 				_, err := tx.ExecContext(ctx, "DROP TABLE IF EXISTS "+table+"; CREATE TABLE "+table+" AS "+query)
 				return err
 			})
