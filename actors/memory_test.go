@@ -19,7 +19,9 @@ func TestFinishedJobsLeaveLittleMemory(t *testing.T) {
 	const (
 		jobs    = 300_000
 		workers = 50
-		limit   = 30 << 20 // bytes
+		// At this rate, the sequencer fills both generations of its responses to duplicate closes,
+		// which have up to 16 MiB each.
+		limit = (30 + 2*16) << 20 // bytes
 	)
 	liveBytes := func() int {
 		var stats runtime.MemStats
