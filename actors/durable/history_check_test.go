@@ -388,6 +388,9 @@ func (m *testMember) search(user *access.User, req *pb.ReadHistoryRequest) *pb.R
 		proto.Merge(all, page)
 		return nil
 	}))
+	for _, e := range all.Events {
+		e.WithoutLease = false // only a search sets it, and the tests compare the events with files
+	}
 	return all
 }
 

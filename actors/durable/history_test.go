@@ -99,9 +99,6 @@ func TestE3_HistoryHasTheEventsOfWatch(t *testing.T) {
 			for _, c := range segments {
 				recorded = append(recorded, c.events...)
 			}
-			for _, e := range found.Events {
-				e.WithoutLease = false // only a search sets it
-			}
 			must(t, compareEvents(found.Events, slices.Concat(segments[0].repeated, recorded)))
 			for _, e := range recorded {
 				if e.Revision > revision { // a lease may have expired between the snapshot and the first stop
