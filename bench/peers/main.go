@@ -8,7 +8,7 @@
 //
 // Usage:
 //
-//	go run -C bench/peers . [flags] throughput|failover|idle
+//	go run -C bench/peers . [flags] throughput|failover|idle|wrapper
 //	go run -C bench/peers . [flags] fleet [SCENARIO...]
 //
 // The scenarios are herd, slow-failover, failover, tls-failover and overload.
@@ -33,7 +33,7 @@ import (
 )
 
 var (
-	rounds    = flag.Uint("rounds", 0, "number of rounds (default 5 for throughput, 15 for failover, 3 for fleet)")
+	rounds    = flag.Uint("rounds", 0, "number of rounds (default 5 for throughput and wrapper, 15 for failover, 3 for fleet)")
 	duration  = flag.Duration("duration", 1500*time.Millisecond, "length of one throughput measurement")
 	pattern   = flag.String("row", "", "measure only the throughput or idle rows that match this `regexp`")
 	only      = flag.String("service", "", "run the fleet only on this `service`: lkactor or etcd")
@@ -102,12 +102,13 @@ func main() {
 			"throughput": throughput,
 			"failover":   failover,
 			"idle":       idle,
+			"wrapper":    wrapper,
 			"fleet":      fleet,
 		}
 		measure := benchmarks[flag.Arg(0)]
 		extraArgs := flag.NArg() > 1 && flag.Arg(0) != "fleet"
 		if measure == nil || extraArgs {
-			return nil, errors.New("usage: peers [flags] throughput|failover|idle|fleet [SCENARIO...]")
+			return nil, errors.New("usage: peers [flags] throughput|failover|idle|wrapper|fleet [SCENARIO...]")
 		}
 		var err error
 		selected, err = regexp.Compile(*pattern)
