@@ -71,14 +71,20 @@ func TestAlertsLinkToRunbook(t *testing.T) {
 	}
 }
 
-// Comments, messages and alerts name documents by their path from the root of the repository.
+// Comments, messages and alerts name documents and examples by their path from the root of the
+// repository.
 func TestSourcesNameExistingDocuments(t *testing.T) {
-	mention := regexp.MustCompile(`\b(docs/[\w/-]+\.md)(?:#([\w-]+))?`)
-	names := []string{".ci/run", "docs/deploy/Containerfile", "docs/deploy/Containerfile.job", "docs/deploy/crontab"}
-	for _, extension := range []string{".go", ".proto", ".py", ".js", ".sql", ".yml", ".yaml"} {
+	mention := regexp.MustCompile(`((?:\bdocs|\.github)/[\w/-]+\.\w+|\b[A-Z]+\.md)(?:#([\w-]+))?`)
+	names := slices.Concat(filesIn(t, ".github", ".yml"), []string{
+		".ci/run", "docs/deploy/Containerfile", "docs/deploy/Containerfile.job", "docs/deploy/crontab",
+	})
+	for _, extension := range []string{".go", ".proto", ".py", ".js", ".sql", ".yml", ".yaml", ".conf", ".service"} {
 		names = append(names, filesIn(t, ".", extension)...)
 	}
 	for _, name := range names {
+		if name == "bench/internal/report/report_test.go" {
+			continue // it makes up the name of a picture
+		}
 		for _, match := range mention.FindAllStringSubmatch(read(t, name), -1) {
 			document, anchor := match[1], match[2]
 			if _, err := fs.Stat(repository, document); err != nil {
