@@ -1,10 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log"
-	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -12,43 +13,34 @@ import (
 	"github.com/leasekeeper/lkactor/actors/client"
 )
 
-// A task does its work under a lock, after its dependencies have succeeded.
-type task struct {
-	lock  string
-	after []*task
-	work  func(context.Context, *client.Lease) error
+type workFunc func(context.Context, *client.Lease) error
 
-	once   sync.Once
-	result errgroup.Group
-}
-
-// runAll runs the tasks and their dependencies concurrently, and returns the first error.
-func runAll(ctx context.Context, c *client.Client, tasks ...*task) error {
-	var group errgroup.Group
-	for _, t := range tasks {
-		group.Go(func() error {
-			t.once.Do(func() { t.result.Go(func() error { return t.run(ctx, c) }) })
-			return t.result.Wait()
-		})
-	}
-	return group.Wait()
-}
-
-// run waits for the dependencies, and then makes up to three attempts of 10 minutes each.
-func (t *task) run(ctx context.Context, c *client.Client) error {
-	if err := runAll(ctx, c, t.after...); err != nil {
-		return err
-	}
-	lock := client.Lock(t.lock, client.ExpireAfter(10*time.Minute))
-	job := client.Job{Name: t.lock, Locks: []client.Claim{lock}}
-	for attempt := 1; ; attempt++ {
-		result, err := c.Run(ctx, job, func(ctx context.Context, g *client.Group) error {
-			return t.work(ctx, g.Lease(t.lock))
-		})
-		if err == nil || !result.Started || attempt == 3 || errors.Is(err, client.ErrRevoked) {
+// start runs work under a lock, in the background, once the tasks in after have succeeded. It makes
+// up to three attempts of at most 10 minutes each. Wait for the returned task to get its error.
+func start(ctx context.Context, c *client.Client, lock string, work workFunc, after ...*errgroup.Group) *errgroup.Group {
+	task := new(errgroup.Group)
+	task.Go(func() (err error) {
+		for _, dependency := range after {
+			err = cmp.Or(err, dependency.Wait())
+		}
+		if err != nil {
 			return err
 		}
-		log.Printf("%s will be retried: %v", t.lock, err)
-		time.Sleep(time.Duration(attempt) * time.Second)
-	}
+		job := client.Job{Name: lock, Locks: []client.Claim{client.Lock(lock, client.ExpireAfter(10*time.Minute))}}
+		for attempt := 1; ; attempt++ {
+			result, err := c.Run(ctx, job, func(ctx context.Context, g *client.Group) error {
+				return work(ctx, g.Lease(lock))
+			})
+			if err == nil {
+				return nil
+			}
+			stopped := ctx.Err() != nil || errors.Is(err, client.ErrRevoked)
+			if stopped || !result.Started || attempt == 3 {
+				return fmt.Errorf("%s: %w", lock, err)
+			}
+			log.Printf("%s will be retried: %v", lock, err)
+			time.Sleep(time.Duration(attempt) * time.Second)
+		}
+	})
+	return task
 }

@@ -3,8 +3,11 @@ package main
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
@@ -13,21 +16,21 @@ import (
 
 func TestTasksRunOnceAfterTheirDependencies(t *testing.T) {
 	locktest.Run(t, func(t *testing.T, env *locktest.Env) {
-		start := time.Now()
+		began := time.Now()
 		runs := make(chan string, 10)
-		step := func(name string, wantStart time.Duration, after ...*task) *task {
-			return &task{lock: name, after: after, work: func(context.Context, *client.Lease) error {
-				if got := time.Since(start).Truncate(time.Minute); got != wantStart {
+		step := func(name string, wantStart time.Duration, after ...*errgroup.Group) *errgroup.Group {
+			return start(t.Context(), env.Client, name, func(context.Context, *client.Lease) error {
+				if got := time.Since(began).Truncate(time.Minute); got != wantStart {
 					t.Errorf("%s began after %v, want %v", name, got, wantStart)
 				}
 				runs <- name
 				time.Sleep(time.Minute)
 				return nil
-			}}
+			}, after...)
 		}
 		top := step("top", 0)
 		bottom := step("bottom", 2*time.Minute, step("left", time.Minute, top), step("right", time.Minute, top))
-		if err := runAll(t.Context(), env.Client, bottom); err != nil || len(runs) != 4 {
+		if err := bottom.Wait(); err != nil || len(runs) != 4 {
 			t.Errorf("got %d runs and error %v, want 4 and none", len(runs), err)
 		}
 	})
@@ -68,21 +71,24 @@ func TestRetries(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			locktest.Run(t, func(t *testing.T, env *locktest.Env) {
 				attempts := 0
-				first := &task{lock: "first", work: func(ctx context.Context, _ *client.Lease) error {
+				first := start(t.Context(), env.Client, "first", func(ctx context.Context, _ *client.Lease) error {
 					attempts++
 					if attempts > test.faults {
 						return nil
 					}
 					return test.fault(ctx, env.Client)
-				}}
+				})
 				followed := false
-				second := &task{lock: "second", after: []*task{first}, work: func(context.Context, *client.Lease) error {
+				second := start(t.Context(), env.Client, "second", func(context.Context, *client.Lease) error {
 					followed = true
 					return nil
-				}}
-				err := runAll(t.Context(), env.Client, second)
+				}, first)
+				err := second.Wait()
 				if !errors.Is(err, test.want) || attempts != test.wantAttempts {
 					t.Errorf("got %v after %d attempts, want %v after %d", err, attempts, test.want, test.wantAttempts)
+				}
+				if err != nil && !strings.HasPrefix(err.Error(), "first: ") {
+					t.Errorf("the error %q does not name the task", err)
 				}
 				if followed != (test.want == nil) {
 					t.Errorf("the dependent task ran: %t", followed)
@@ -90,4 +96,38 @@ func TestRetries(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestCanceledTaskEndsWithoutAPause(t *testing.T) {
+	locktest.Run(t, func(t *testing.T, env *locktest.Env) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		began := time.Now()
+		err := start(ctx, env.Client, "task", func(ctx context.Context, _ *client.Lease) error {
+			cancel()
+			<-ctx.Done()
+			return ctx.Err()
+		}).Wait()
+		if took := time.Since(began); !errors.Is(err, context.Canceled) || took >= time.Second {
+			t.Errorf("got %v after %v, want an immediate cancellation", err, took)
+		}
+	})
+}
+
+func TestTaskWaitsForAllDependenciesAfterOneFails(t *testing.T) {
+	locktest.Run(t, func(t *testing.T, env *locktest.Env) {
+		errDisk := errors.New("disk full")
+		fail := func(context.Context, *client.Lease) error { return errDisk }
+		finished := false
+		slow := start(t.Context(), env.Client, "slow", func(context.Context, *client.Lease) error {
+			time.Sleep(time.Minute)
+			finished = true
+			return nil
+		})
+		failing := start(t.Context(), env.Client, "failing", fail)
+		err := start(t.Context(), env.Client, "last", fail, failing, slow).Wait()
+		if !errors.Is(err, errDisk) || !finished {
+			t.Errorf("got %v, and the slow task has finished: %t", err, finished)
+		}
+	})
 }

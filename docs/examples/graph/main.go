@@ -9,6 +9,7 @@ import (
 
 	"github.com/asynkron/protoactor-go/actor"
 	_ "github.com/jackc/pgx/v5/stdlib"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
@@ -38,8 +39,8 @@ func schedule(ctx context.Context, databaseURL string) error {
 		return err
 	}
 
-	// build returns a task that replaces a table with the result of a query.
-	build := func(table, query string, after ...*task) *task {
+	// build starts a task that replaces a table with the result of a query.
+	build := func(table, query string, after ...*errgroup.Group) *errgroup.Group {
 		work := func(ctx context.Context, l *client.Lease) error {
 			log.Println("building", table, "with token", l.Token())
 			return store.Guard(ctx, l.Scope(), l.Token(), func(tx *sql.Tx) error {
@@ -47,10 +48,10 @@ func schedule(ctx context.Context, databaseURL string) error {
 				return err
 			})
 		}
-		return &task{lock: "tables/" + table, after: after, work: work}
+		return start(ctx, engine.Client(), "tables/"+table, work, after...)
 	}
 	sales := build("demo_sales", "SELECT 1050 AS amount")
 	refunds := build("demo_refunds", "SELECT 8 AS amount")
 	report := build("demo_report", "SELECT s.amount - r.amount AS total FROM demo_sales s, demo_refunds r", sales, refunds)
-	return runAll(ctx, engine.Client(), report)
+	return report.Wait()
 }
