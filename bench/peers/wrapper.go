@@ -10,6 +10,7 @@ import (
 	"log"
 	"os"
 	"os/exec"
+	"slices"
 	"time"
 
 	"github.com/prometheus/procfs"
@@ -103,9 +104,9 @@ func wrapper(ctx context.Context, binaries pair[string]) (*report.Result, error)
 func measureWrappers(ctx context.Context, command []string) (before, after footprint, err error) {
 	ctx, cancel := context.WithTimeout(ctx, harness.Timeout)
 	defer cancel()
-	script := fmt.Sprint("echo $PPID; exec sleep ", wrappedSleep.Seconds())
+	script := fmt.Sprint("echo $$; exec sleep ", wrappedSleep.Seconds())
 	var jobs []*exec.Cmd
-	pids := make(map[int]bool)
+	var pids []int
 	for i := range wrappedJobs {
 		job := harness.Command(ctx, command[0], command[1:]...)
 		job.Args = append(job.Args, fmt.Sprint("job/", i), "--", "sh", "-c", script)
@@ -117,13 +118,16 @@ func measureWrappers(ctx context.Context, command []string) (before, after footp
 		if err := job.Start(); err != nil {
 			return before, after, err
 		}
-		var parent int // lkactor's guard, or etcdctl itself
-		if _, err := fmt.Fscanln(out, &parent); err != nil {
+		var sleeper int
+		if _, err := fmt.Fscanln(out, &sleeper); err != nil {
 			return before, after, fmt.Errorf("a job did not start: %w", err)
 		}
 		jobs = append(jobs, job)
-		pids[job.Process.Pid] = true
-		pids[parent] = true
+		tree, err := processTree(job.Process.Pid)
+		if err != nil {
+			return before, after, err
+		}
+		pids = append(pids, slices.DeleteFunc(tree, func(pid int) bool { return pid == sleeper })...)
 	}
 
 	harness.Sleep(ctx, idleWarmUp)
@@ -142,10 +146,29 @@ func measureWrappers(ctx context.Context, command []string) (before, after footp
 	return before, after, nil
 }
 
+// processTree returns root and its descendants.
+func processTree(root int) ([]int, error) {
+	processes, err := procfs.AllProcs()
+	if err != nil {
+		return nil, err
+	}
+	children := make(map[int][]int)
+	for _, process := range processes {
+		if stat, err := process.Stat(); err == nil { // an unrelated process may have exited
+			children[stat.PPID] = append(children[stat.PPID], stat.PID)
+		}
+	}
+	tree := []int{root}
+	for i := 0; i < len(tree); i++ {
+		tree = append(tree, children[tree[i]]...)
+	}
+	return tree, nil
+}
+
 // readFootprint adds up the given processes. It reads the scheduler's statistics of each thread,
 // because a process's own CPU time has a resolution of only 10 ms.
-func readFootprint(pids map[int]bool) (total footprint, err error) {
-	for pid := range pids {
+func readFootprint(pids []int) (total footprint, err error) {
+	for _, pid := range pids {
 		process, err := procfs.NewProc(pid)
 		if err != nil {
 			return total, err
@@ -166,7 +189,7 @@ func readFootprint(pids map[int]bool) (total footprint, err error) {
 				return total, err
 			}
 			total.cpu += time.Duration(stat.RunningNanoseconds)
-			total.wakeUps += stat.RunTimeslices
+			total.wakeUps += stat.RunTimeslices // an idle machine preempts almost none
 		}
 	}
 	return total, nil
