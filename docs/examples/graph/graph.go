@@ -16,7 +16,7 @@ import (
 type workFunc func(context.Context, *client.Lease) error
 
 // start runs work under a lock, in the background, once the tasks in after have succeeded. It makes
-// up to three attempts of at most 10 minutes each. Wait for the returned task to get its error.
+// up to three attempts, and cancels each after 10 minutes. The task's Wait returns its error.
 func start(ctx context.Context, c *client.Client, lock string, work workFunc, after ...*errgroup.Group) *errgroup.Group {
 	task := new(errgroup.Group)
 	task.Go(func() (err error) {
