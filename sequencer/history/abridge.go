@@ -2,7 +2,6 @@ package history
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"strings"
 
@@ -18,39 +17,68 @@ const (
 	escapeBytes = len(`\u0001`)
 )
 
+// An entry is a key and value of a session's metadata. A lower rank is preferred.
+type entry struct {
+	key, value string
+	rank       int
+}
+
 // abridge returns s, or a copy whose name and metadata fit in maxLabelBytes. The copy prefers the
 // name and the host, by which searches find a session, and then the shortest entries.
+//
+// It runs for each mention of a session while commits wait, so it avoids scanning text that cannot
+// fit. Otherwise a user with large metadata could delay the requests of other users.
 func abridge(s *pb.SessionInfo) *pb.SessionInfo {
-	total := textBytes(s.Name)
-	for key, value := range s.Metadata {
-		total += entryBytes(key, value)
-	}
-	if total <= maxLabelBytes {
+	nameBytes := textBytes(s.Name)
+	if allFit(s.Metadata, maxLabelBytes-nameBytes) {
 		return s
 	}
 
 	short := &pb.SessionInfo{Id: s.Id, Name: s.Name, User: s.User, Age: s.Age, Metadata: make(map[string]string)}
-	if textBytes(s.Name) > maxLabelBytes {
+	if nameBytes > maxLabelBytes {
 		const ellipsis = "…"
 		short.Name = strings.ToValidUTF8(s.Name[:(maxLabelBytes-len(ellipsis))/escapeBytes], "") + ellipsis
+		nameBytes = textBytes(short.Name)
 	}
-	rank := func(key string) int {
-		if key == pb.MetadataHost {
-			return 0
+	left := maxLabelBytes - nameBytes
+	entries := make([]entry, 0, 32) // on the stack
+	for key, value := range s.Metadata {
+		e := entry{key: key, value: value, rank: len(key) + len(value)}
+		if e.rank > left {
+			continue
 		}
-		return len(key) + len(s.Metadata[key])
+		if key == pb.MetadataHost {
+			e.rank = 0
+		}
+		entries = append(entries, e)
 	}
-	keys := slices.SortedFunc(maps.Keys(s.Metadata), func(a, b string) int {
-		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a, b))
+	slices.SortFunc(entries, func(a, b entry) int {
+		if a.rank != b.rank {
+			return cmp.Compare(a.rank, b.rank)
+		}
+		return strings.Compare(a.key, b.key)
 	})
-	left := maxLabelBytes - textBytes(short.Name)
-	for _, key := range keys {
-		if size := entryBytes(key, s.Metadata[key]); size <= left {
-			short.Metadata[key] = s.Metadata[key]
+	for _, e := range entries {
+		if e.rank > left {
+			break
+		}
+		if size := entryBytes(e.key, e.value); size <= left {
+			short.Metadata[e.key] = e.value
 			left -= size
 		}
 	}
 	return short
+}
+
+// allFit reports whether metadata takes at most limit bytes.
+func allFit(metadata map[string]string, limit int) bool {
+	for key, value := range metadata {
+		if limit < 0 {
+			break
+		}
+		limit -= entryBytes(key, value)
+	}
+	return limit >= 0
 }
 
 func entryBytes(key, value string) int { return textBytes(key) + textBytes(value) + len(`"":"",`) }

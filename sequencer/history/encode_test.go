@@ -104,6 +104,8 @@ func TestE3_EventsRepeatOnlyPartOfALargeSession(t *testing.T) {
 		"escaped value":  {session("n", "k", control(200), "pid", "1"), session("n", "pid", "1")},
 		"escaped key":    {session("n", strings.Repeat(`"\`, 300), "v"), session("n")},
 		"shortest first": {session("n", "a", x(700), "b", x(600), "c", x(600)), session("n", "b", x(600))},
+		"after a misfit": {session("n", "a", control(200), "b", x(300)), session("n", "b", x(300))},
+		"host too long":  {session("n", "a", x(500), "host", x(1020)), session("n", "a", x(500))},
 		"host first":     {session("n", "a", x(500), "host", x(600)), session("n", "host", x(600))},
 	} {
 		original := proto.CloneOf(test.in)
