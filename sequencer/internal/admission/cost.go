@@ -24,7 +24,9 @@ const (
 
 	// Deciding whether a cycle is a deadlock and explaining it is far slower than searching for
 	// one, but rare. The estimate includes that cost only if one of the user's acquires has closed
-	// a cycle within the last cycleMemory.
+	// a cycle within the last cycleMemory. Even the smallest deadlock costs cycleCost, because its
+	// events name each of its sessions several times, and every member records them.
+	cycleCost         = 16
 	cycleEdgesPerUnit = 8
 	cycleMemory       = lease.Duration(time.Minute)
 )
@@ -102,11 +104,8 @@ func (q *Queue) acquireCost(req *pb.AcquireRequest, user *account, acquired map[
 		return cost
 	}
 	edges := 2 * q.machine.Stats().GraphHolders
-	if edges < edgesPerUnit {
-		return cost
-	}
 	if q.machine.Now() < user.cycleProneUntil {
-		return cost + edges/cycleEdgesPerUnit
+		return cost + cycleCost + edges/cycleEdgesPerUnit
 	}
 	return cost + edges/edgesPerUnit
 }

@@ -197,6 +197,25 @@ func TestCycleMakesItsUsersAcquiresExpensive(t *testing.T) {
 	}
 }
 
+func TestCycleInASmallGraphIsExpensiveToo(t *testing.T) {
+	const acquires = 100
+	h := newHarness(t, access.Quota{})
+	h.fleet.Queue("L0", 1)
+	h.fleet.Queue("L1", 1)
+	share := func() []*Call {
+		for i := range acquires {
+			h.add("", "acquire{session_id:'L0' seq:%d lock:'L1'}", 1_000_000+i)
+		}
+		return h.Next()
+	}
+
+	before := share()
+	h.ChargeCycle(before[0])
+	if after := share(); len(before) != acquires || len(after) > 32 {
+		t.Errorf("a share has %d acquires before the cycle, and %d after it", len(before), len(after))
+	}
+}
+
 func TestReadsAreLimitedForEachUserAndRound(t *testing.T) {
 	h := newHarness(t, access.Quota{})
 	mayBypass := func(user string) bool { return h.MayBypass(h.newCall(user, "list_locks{}")) }
