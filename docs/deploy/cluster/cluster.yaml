@@ -119,10 +119,10 @@ spec:
             timeoutSeconds: 2
           # There are no limits: CPU throttling causes elections, and all members would reach a
           # memory limit together. Quotas in the auth file bound the state instead.
-          # Request 128Mi plus 8 times the sum of the users' stored_bytes quotas. This covers three
+          # Request 256Mi plus 8 times the sum of the users' stored_bytes quotas. This covers three
           # users with the default of 16 MiB.
           resources:
-            requests: {cpu: 250m, memory: 512Mi}
+            requests: {cpu: 250m, memory: 640Mi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
