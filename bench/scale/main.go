@@ -31,7 +31,7 @@ const concurrency = 512
 
 func main() {
 	n := flag.Uint("n", 0,
-		"number of sessions (default 40000), jobs (1000000), ttl rounds (3), hours of history (24), replay rounds (7)\n"+
+		"number of sessions (default 30000), jobs (1000000), ttl rounds (3), hours of history (24), replay rounds (7)\n"+
 			"or percent of the logs' sizes (100)")
 	harness.Main(func(ctx context.Context, binary string) (*report.Result, error) {
 		switch strings.Join(flag.Args(), " ") {

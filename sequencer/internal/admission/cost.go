@@ -24,8 +24,9 @@ const (
 
 	// Deciding whether a cycle is a deadlock and explaining it is far slower than searching for
 	// one, but rare. The estimate includes that cost only if one of the user's acquires has closed
-	// a cycle within the last cycleMemory. Even the smallest deadlock costs cycleCost, because its
-	// events name each of its sessions several times, and every member records them.
+	// a cycle within the last cycleMemory, even a cycle that was no deadlock. Such a user also pays
+	// cycleCost for each search, because the events of even the smallest deadlock name each session
+	// several times, and every member records them.
 	cycleCost         = 16
 	cycleEdgesPerUnit = 8
 	cycleMemory       = lease.Duration(time.Minute)
