@@ -178,41 +178,26 @@ func TestKeepAliveWaitsUnlessItIsUrgent(t *testing.T) {
 }
 
 func TestCycleMakesItsUsersAcquiresExpensive(t *testing.T) {
-	const acquires = 50
-	h := newHarness(t, access.Quota{})
-	for i := range 1000 {
-		h.fleet.Queue(fmt.Sprint("L", i), 1)
-	}
-	share := func() []*Call {
-		for i := range acquires {
-			h.add("", "acquire{session_id:'L0' seq:%d lock:'L1'}", 1_000_000+i)
+	for name, test := range map[string]struct{ locks, acquires, maxAfter int }{
+		"large graph": {1000, 50, 3},
+		"small graph": {2, 100, 32},
+	} {
+		h := newHarness(t, access.Quota{})
+		for i := range test.locks {
+			h.fleet.Queue(fmt.Sprint("L", i), 1)
 		}
-		return h.Next()
-	}
-
-	before := share()
-	h.ChargeCycle(before[0])
-	if after := share(); len(before) != acquires || len(after) > 3 {
-		t.Errorf("a share has %d acquires before the cycle, and %d after it", len(before), len(after))
-	}
-}
-
-func TestCycleInASmallGraphIsExpensiveToo(t *testing.T) {
-	const acquires = 100
-	h := newHarness(t, access.Quota{})
-	h.fleet.Queue("L0", 1)
-	h.fleet.Queue("L1", 1)
-	share := func() []*Call {
-		for i := range acquires {
-			h.add("", "acquire{session_id:'L0' seq:%d lock:'L1'}", 1_000_000+i)
+		share := func() []*Call {
+			for i := range test.acquires {
+				h.add("", "acquire{session_id:'L0' seq:%d lock:'L1'}", 1_000_000+i)
+			}
+			return h.Next()
 		}
-		return h.Next()
-	}
 
-	before := share()
-	h.ChargeCycle(before[0])
-	if after := share(); len(before) != acquires || len(after) > 32 {
-		t.Errorf("a share has %d acquires before the cycle, and %d after it", len(before), len(after))
+		before := share()
+		h.ChargeCycle(before[0])
+		if after := share(); len(before) != test.acquires || len(after) > test.maxAfter {
+			t.Errorf("%s: a share has %d acquires before the cycle, and %d after it", name, len(before), len(after))
+		}
 	}
 }
 
