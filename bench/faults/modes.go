@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"time"
 
@@ -93,8 +94,7 @@ func (w *workload) useSemaphore(ctx context.Context, s *client.Session) error {
 	return w.work(ctx, l, false, rand.N(maxSharedWork))
 }
 
-// deadlock makes first and a new session acquire two locks in opposite orders. Exactly one of them
-// must become the victim, and the other must then get both locks (N8).
+// deadlock makes first and a new session acquire two locks in opposite orders.
 func (w *workload) deadlock(ctx context.Context, c *client.Client, first *client.Session, prefix string) error {
 	second, err := c.NewSession(ctx, "deadlock")
 	if err != nil {
@@ -102,17 +102,24 @@ func (w *workload) deadlock(ctx context.Context, c *client.Client, first *client
 	}
 	defer second.Close()
 
-	sessions := []*client.Session{first, second}
-	locks := []string{prefix + "/0", prefix + "/1"}
-	var leases []*client.Lease
+	sessions := [2]*client.Session{first, second}
+	var leases [2]*client.Lease
 	for i, s := range sessions {
-		l, err := s.Acquire(ctx, locks[i])
+		leases[i], err = s.Acquire(ctx, fmt.Sprintf("%s/%d", prefix, i))
 		if err != nil {
 			return err
 		}
-		leases = append(leases, l)
 	}
+	return w.closeCycle(ctx, sessions, leases)
+}
 
+// closeCycle makes each session acquire the lock of the other's lease, and closes both. Exactly one
+// of them must become the victim, and the other must then get both locks (N8).
+//
+// It returns an error if a lease is lost for another reason, because there may then be no cycle.
+// That happens in a long outage: the client releases its leases, but the service keeps the sessions.
+func (w *workload) closeCycle(ctx context.Context, sessions [2]*client.Session, leases [2]*client.Lease) error {
+	locks := []string{leases[0].Lock(), leases[1].Lock()}
 	results := make(chan error, len(sessions))
 	for i, s := range sessions {
 		go func() {
@@ -122,6 +129,9 @@ func (w *workload) deadlock(ctx context.Context, c *client.Client, first *client
 			// A victim keeps its lease until it has stopped working.
 			harness.Sleep(ctx, rand.N(maxWork))
 			w.recordLease(leases[i], false, start)
+			if err == nil {
+				err = context.Cause(leases[i].Context())
+			}
 			if err != nil {
 				results <- err
 				return
