@@ -31,10 +31,12 @@ const (
 
 // startModes starts one worker of each kind. The name distinguishes them from those of other calls.
 func (w *workload) startModes(ctx context.Context, c *client.Client, name string) {
+	// A deadlock that is never resolved only stops its worker, so each one must make progress.
+	deadlock := "deadlock/" + name
 	jobs := map[string]func(*client.Session) error{
 		"shared lock": func(s *client.Session) error { return w.readOrWrite(ctx, c, s) },
 		"semaphore":   func(s *client.Session) error { return w.useSemaphore(ctx, s) },
-		"deadlock":    func(s *client.Session) error { return w.deadlock(ctx, c, s, "deadlock/"+name) },
+		deadlock:      func(s *client.Session) error { return w.deadlock(ctx, c, s, deadlock) },
 	}
 	for kind, job := range jobs {
 		w.recordProgress(kind, 0)

@@ -3,10 +3,13 @@
 package main
 
 import (
+	"context"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/locktest"
 )
@@ -25,15 +28,7 @@ func TestCloseCycle(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			locktest.Run(t, func(t *testing.T, env *locktest.Env) {
-				var sessions [2]*client.Session
-				var leases [2]*client.Lease
-				for i, name := range []string{"a", "b"} {
-					var err error
-					sessions[i], err = env.Client.NewSession(t.Context(), name)
-					must(t, err)
-					leases[i], err = sessions[i].Acquire(t.Context(), name, client.ExpireAfter(test.ttls[i]))
-					must(t, err)
-				}
+				sessions, leases := holdTwoLocks(t, env.Client, test.ttls)
 				time.Sleep(time.Minute) // the sessions outlive the short leases, as in an outage
 
 				w := &workload{history: newHistory()}
@@ -47,4 +42,55 @@ func TestCloseCycle(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A forced revocation stands in for a service that breaks a cycle without telling the victim.
+func TestDeadlockWithoutVictimIsCaught(t *testing.T) {
+	locktest.Run(t, func(t *testing.T, env *locktest.Env) {
+		sessions, leases := holdTwoLocks(t, env.Client, [2]time.Duration{time.Hour, time.Hour})
+		_, err := admin.New(env.Client).Revoke(t.Context(), leases[0].Lock(), leases[0].Token(), true)
+		must(t, err)
+
+		w := &workload{history: newHistory()}
+		must(t, w.closeCycle(t.Context(), sessions, leases))
+		if err := w.check(); !errors.Is(err, errUnexpected) {
+			t.Errorf("got %v, want %v", err, errUnexpected)
+		}
+	})
+}
+
+func TestOneStuckDeadlockWorkerIsCaught(t *testing.T) {
+	locktest.Run(t, func(t *testing.T, env *locktest.Env) {
+		s, err := env.Client.NewSession(t.Context(), "obstacle")
+		must(t, err)
+		defer s.Close()
+		_, err = s.Acquire(t.Context(), "deadlock/a/0")
+		must(t, err)
+
+		w := &workload{history: newHistory()}
+		defer w.wg.Wait()
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		w.startModes(ctx, env.Client, "a")
+		w.startModes(ctx, env.Client, "b")
+		time.Sleep(time.Second)
+		if err := w.awaitProgress(ctx); err == nil || !strings.Contains(err.Error(), "deadlock/a") {
+			t.Errorf("got %v, want an error about deadlock/a", err)
+		}
+	})
+}
+
+// holdTwoLocks opens two sessions, each with one lease that expires after the given time.
+func holdTwoLocks(
+	t *testing.T, c *client.Client, ttls [2]time.Duration,
+) (sessions [2]*client.Session, leases [2]*client.Lease) {
+	t.Helper()
+	for i, name := range []string{"a", "b"} {
+		var err error
+		sessions[i], err = c.NewSession(t.Context(), name)
+		must(t, err)
+		leases[i], err = sessions[i].Acquire(t.Context(), name, client.ExpireAfter(ttls[i]))
+		must(t, err)
+	}
+	return sessions, leases
 }
