@@ -29,9 +29,9 @@ const (
 	deadlocksDone = "deadlocks: resolved"
 )
 
-// startModes starts one worker of each kind. The name distinguishes them from those of other calls.
+// startModes starts one worker of each kind. The name gives the deadlock worker its own locks.
 func (w *workload) startModes(ctx context.Context, c *client.Client, name string) {
-	// A deadlock that is never resolved only stops its worker, so each one must make progress.
+	// An unresolved deadlock blocks only its own worker, so that worker's progress is tracked by name.
 	deadlock := "deadlock/" + name
 	jobs := map[string]func(*client.Session) error{
 		"shared lock": func(s *client.Session) error { return w.readOrWrite(ctx, c, s) },

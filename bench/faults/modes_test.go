@@ -59,6 +59,7 @@ func TestDeadlockWithoutVictimIsCaught(t *testing.T) {
 	})
 }
 
+// A lock that is never released stands in for an unresolved deadlock.
 func TestOneStuckDeadlockWorkerIsCaught(t *testing.T) {
 	locktest.Run(t, func(t *testing.T, env *locktest.Env) {
 		s, err := env.Client.NewSession(t.Context(), "obstacle")
@@ -73,7 +74,7 @@ func TestOneStuckDeadlockWorkerIsCaught(t *testing.T) {
 		defer cancel()
 		w.startModes(ctx, env.Client, "a")
 		w.startModes(ctx, env.Client, "b")
-		time.Sleep(time.Second)
+		time.Sleep(time.Second) // at time 0, every worker counts as having made progress
 		if err := w.awaitProgress(ctx); err == nil || !strings.Contains(err.Error(), "deadlock/a") {
 			t.Errorf("got %v, want an error about deadlock/a", err)
 		}
