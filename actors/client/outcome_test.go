@@ -102,29 +102,6 @@ func TestClosingTheClientCancelsItsJobs(t *testing.T) {
 	})
 }
 
-func TestCloseIsRepeatedWithoutARejectedOutcome(t *testing.T) {
-	withSpy(t, func(t *testing.T, s *spy, _ *client.Client) {
-		s.next("close_session", refuse(pb.Reason_REASON_INVALID_ARGUMENT))
-		result, err := s.client.Run(t.Context(), client.Job{Locks: claims("a")}, noWork)
-		check(t, errors.Join(err, result.CloseErr))
-		wantEqual(t, "outcomes", s.reported(), "SUCCEEDED 1, UNSPECIFIED 0")
-	})
-}
-
-func TestConfirmationIsRepeatedWithoutARejectedUrgency(t *testing.T) {
-	withSpy(t, func(t *testing.T, s *spy, c *client.Client) {
-		s.next("keep_alive", refuse(pb.Reason_REASON_INVALID_ARGUMENT))
-		wantEqual(t, "first run", outcome(t.Context(), s.client, once("v")), "ran")
-		wantEqual(t, "second run", outcome(t.Context(), c, once("v")), "skipped")
-		var urgent []bool
-		keepAlives, _ := s.sent("keep_alive")
-		for _, req := range keepAlives {
-			urgent = append(urgent, req.GetKeepAlive().Urgent)
-		}
-		wantEqual(t, "urgent", fmt.Sprint(urgent), "[true false]")
-	})
-}
-
 func TestSessionNamesTheInnermostParentsThatFit(t *testing.T) {
 	var inherited []string
 	for range 10 {

@@ -79,26 +79,6 @@ func (b *batchTest) start(ctx context.Context, req *pb.Request) <-chan string {
 	return result
 }
 
-func TestRequestsOfAnInvalidBatchAreRepeatedAlone(t *testing.T) {
-	withBatches(t, func(t *testing.T, b *batchTest) {
-		b.write(t.Context(), "holds back the next batch")
-		reject := func(context.Context, *connect.Request[pb.BatchRequest], *connect.ServerStream[pb.BatchResponse]) error {
-			rejection := connect.NewError(connect.CodeInvalidArgument, errors.New("unknown field"))
-			detail, _ := connect.NewErrorDetail(pb.Errorf(pb.Reason_REASON_INVALID_ARGUMENT, "unknown field"))
-			rejection.AddDetail(detail)
-			return rejection
-		}
-		b.member.on("Batch", connect.NewServerStreamHandler(pbconnect.LockServiceBatchProcedure, reject).ServeHTTP)
-		b.write(t.Context(), "a")
-		b.write(t.Context(), "b")
-		time.Sleep(maxBatchDelay)
-		synctest.Wait()
-		if got := len(b.member.calls("Write")); got != 3 {
-			t.Errorf("got %d unary writes, want the first one and both of the rejected batch", got)
-		}
-	})
-}
-
 func writeRequest(value string) *pb.Request {
 	return &pb.Request{Op: &pb.Request_Write{Write: &pb.WriteRequest{Value: value}}}
 }

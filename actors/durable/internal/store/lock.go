@@ -22,7 +22,7 @@ const (
 
 // A dirLock keeps other processes out of a data directory. It locks the directory itself, because
 // the lock file can be deleted or replaced under a running member. It also locks that file, because
-// some file systems cannot lock a directory, and a member of an earlier release locks only the file.
+// some file systems cannot lock a directory.
 type dirLock struct{ dir, file *flock.Flock }
 
 // lockDir locks a directory. Any number of readers can share the lock.

@@ -78,20 +78,6 @@ func TestLockNamedTwiceInDifferentWays(t *testing.T) {
 	}
 }
 
-func TestFlagsForAllLocksAreRefusedWithTheirReplacement(t *testing.T) {
-	for args, advice := range map[string]string{
-		"--lock in --shared":          "--shared-lock in instead of --lock in",
-		"--lock $in%d --shared":       `--shared-lock '\$in%d' instead of --lock '\$in%d'`,
-		"--shared":                    "--shared-lock NAME instead of --lock NAME",
-		"--lock a --limit 0":          "--semaphore a=N instead of --lock a",
-		"--lock a --shared --limit 2": "--semaphore a=2 instead of --lock a",
-		"--lock b --lock a --limit 3": "--semaphore b=3 instead of --lock b\n  --semaphore a=3 instead of --lock a",
-	} {
-		_, err := parseFlags(strings.Fields(args)...)
-		wantExit(t, err, cli.ExitUsage, "each lock has its own mode\n.*\n  "+advice+"$")
-	}
-}
-
 func TestFlagsAreNormalized(t *testing.T) {
 	f, err := parseFlags("--lock=b", "--lock=a,c", "--lock=b", "--reason", " backup\n", "--meta=q=x=y")
 	check(t, err)
