@@ -27,18 +27,26 @@ func (c *memberContext[Future]) Receive(envelope *actor.MessageEnvelope) {
 // after Stopped too, and even in the next actor with the same ID.
 func (c *memberContext[Future]) ReenterAfter(future Future, continuation func(any, error)) {
 	c.reenterAfter(future, func(result any, err error) {
-		if !c.member.stopping.Load() {
-			continuation(result, err)
+		if !c.member.stopping.Load() && !c.member.failed {
+			c.member.call(c.Context, func() { continuation(result, err) })
 		}
 	})
 }
 
+// Stop notes that the actor stops itself; see [member.handle].
+func (c *memberContext[Future]) Stop(pid *actor.PID) {
+	if c.Self().Equal(pid) {
+		c.member.quit.Store(true)
+	}
+	c.Context.Stop(pid)
+}
+
 // Forward ignores the messages that concern only this actor. Proto.Actor refuses to forward a
 // system message, but fails to recognize one in a decorated context. A forwarded Stopping or
-// Stopped would silence an actor that is still running.
+// Stopped would silence an actor that is still running, and a Restarting would fail the task.
 func (c *memberContext[Future]) Forward(to *actor.PID) {
 	switch c.Message().(type) {
-	case actor.SystemMessage, *actor.Stopping, *actor.Stopped:
+	case actor.SystemMessage, *actor.Restarting, *actor.Stopping, *actor.Stopped:
 		return
 	}
 	c.Context.Forward(to)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"path"
+	"reflect"
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
@@ -22,21 +23,26 @@ type member struct {
 	live     sync.WaitGroup  // the children that have not finished Stopped
 	stopping atomic.Bool     // the next actor with the same ID may read it, in a continuation
 	activity atomic.Int64    // odd while a handler is running
+	quit     atomic.Bool     // it has called Stop on itself during the current message
+
+	supervisor *actor.PID // the actor that spawned it, or nil if that has not chosen a strategy
 
 	// Only the actor itself uses these, so none of the children is half built.
-	children     map[string]*actor.PID
-	placeholder  *actor.PID // see postponeStop
+	children     map[string]*actor.PID // from Stopping on, none is removed
+	placeholder  *actor.PID            // see postponeStop
 	hasSpawned   bool
 	refusesSpawn bool
-	failed       bool // it has panicked since Stopping
+	failed       bool // it has failed the task
+	gaveUp       bool // it drops its mailbox; see handle
 	stopped      bool
 }
 
 // adopt returns a copy of props whose actor is a member of t, and so are its descendants.
-func (t *tree) adopt(props *actor.Props, siblings *sync.WaitGroup) *actor.Props {
+func (t *tree) adopt(props *actor.Props, siblings *sync.WaitGroup, supervisor *actor.PID) *actor.Props {
 	var members sync.Map // by *actor.PID, because a router's routees share their props
 	memberAt := func(self *actor.PID) *member {
-		m, _ := members.LoadOrStore(self, &member{tree: t, siblings: siblings, children: map[string]*actor.PID{}})
+		fresh := &member{tree: t, siblings: siblings, supervisor: supervisor, children: map[string]*actor.PID{}}
+		m, _ := members.LoadOrStore(self, fresh)
 		return m.(*member)
 	}
 	decorate := func(next actor.ContextDecoratorFunc) actor.ContextDecoratorFunc {
@@ -53,7 +59,7 @@ func (t *tree) adopt(props *actor.Props, siblings *sync.WaitGroup) *actor.Props 
 			if m.refusesSpawn {
 				return nil, errLateSpawn
 			}
-			pid, err := next(s, id, t.adopt(child, &m.live), ctx)
+			pid, err := next(s, id, t.adopt(child, &m.live, asSupervisor(ctx, props)), ctx)
 			if err == nil {
 				m.children[pid.Id] = pid
 				m.hasSpawned = true
@@ -65,6 +71,24 @@ func (t *tree) adopt(props *actor.Props, siblings *sync.WaitGroup) *actor.Props 
 	return props.Clone(count, actor.WithContextDecorator(decorate), actor.WithSpawnMiddleware(spawn))
 }
 
+// asSupervisor returns the actor's PID if it has chosen a supervisor strategy, and otherwise nil.
+func asSupervisor(ctx actor.SpawnerContext, props *actor.Props) *actor.PID {
+	_, isStrategy := ctx.Actor().(actor.SupervisorStrategy)
+	field := reflect.ValueOf(props).Elem().FieldByName("supervisionStrategy") // it has no getter
+	if isStrategy || field.IsValid() && !field.IsZero() {
+		return ctx.Self()
+	}
+	return nil
+}
+
+// isSupervised reports whether a panic may go to the actor's parent. The default strategy would
+// repeat or drop work unnoticed. A routee is never supervised, because its parent is the router,
+// which always has that strategy. A nested job reports its panic in Done, and is not repeated.
+func (m *member) isSupervised(ctx actor.Context) bool {
+	_, isJob := ctx.Actor().(*jobActor)
+	return isJob || m.supervisor != nil && m.supervisor.Equal(ctx.Parent())
+}
+
 // receive passes a message on to ctx, if the contract allows it.
 func (m *member) receive(ctx actor.Context, envelope *actor.MessageEnvelope) {
 	if m.stopped {
@@ -72,6 +96,9 @@ func (m *member) receive(ctx actor.Context, envelope *actor.MessageEnvelope) {
 	}
 	m.activity.Add(1)
 	defer m.activity.Add(1)
+	if _, ok := envelope.Message.(*actor.Restarting); ok && !m.isSupervised(ctx) {
+		m.fail(&PanicError{Value: "actor " + ctx.Self().Id + " escalated a failure, or its middleware panicked"})
+	}
 
 	switch msg := envelope.Message.(type) {
 	case *actor.Stopping:
@@ -79,7 +106,7 @@ func (m *member) receive(ctx actor.Context, envelope *actor.MessageEnvelope) {
 			m.beginStop(ctx, envelope)
 		}
 	case *actor.Terminated:
-		if _, exists := ctx.ActorSystem().ProcessRegistry.GetLocal(msg.Who.GetId()); !exists {
+		if _, exists := ctx.ActorSystem().ProcessRegistry.GetLocal(msg.Who.GetId()); !exists && !m.stopping.Load() {
 			delete(m.children, msg.Who.GetId())
 		}
 		if m.placeholder == nil || msg.Who != m.placeholder {
@@ -89,14 +116,29 @@ func (m *member) receive(ctx actor.Context, envelope *actor.MessageEnvelope) {
 		if m.stopping.Load() {
 			m.receiveWhileStopping(ctx, envelope)
 		} else {
-			ctx.Receive(envelope) // a panic is for the actor's supervisor
+			m.handle(ctx, envelope)
 		}
 	}
+}
+
+// handle delivers a message from the mailbox. An actor that stops itself here may have skipped a
+// step, so it must not go on to the next, such as a commit. But work that can still succeed needs
+// the reports of running children, as well as those that a Terminated has overtaken.
+func (m *member) handle(ctx actor.Context, envelope *actor.MessageEnvelope) {
+	if m.failed || m.gaveUp {
+		return
+	}
+	m.quit.Store(false)
+	m.deliver(ctx, envelope)
+	m.gaveUp = m.quit.Load() && (len(m.children) == 0 || m.tree.ctx.Err() != nil)
 }
 
 func (m *member) beginStop(ctx actor.Context, stopping *actor.MessageEnvelope) {
 	if ctx.Self().Id == m.tree.root {
 		m.tree.onStopping()
+	}
+	if len(m.children) > 0 && m.tree.ctx.Err() != nil {
+		afterBacklog(ctx, func() { m.gaveUp = false }) // the children's last reports follow
 	}
 	m.deliver(ctx, stopping)
 	m.refusesSpawn = true
@@ -170,9 +212,7 @@ func (m *member) receiveWhileStopping(ctx actor.Context, envelope *actor.Message
 	case *probe:
 		msg.answer()
 	default:
-		if !m.failed {
-			m.deliver(ctx, envelope)
-		}
+		m.handle(ctx, envelope)
 	}
 }
 
@@ -181,18 +221,26 @@ func (m *member) finish() {
 	m.siblings.Done()
 }
 
-// deliver calls the actor. From Stopping on, a panic fails the task, because Proto.Actor would never
-// finish stopping the actor.
+func (m *member) fail(p *PanicError) {
+	m.failed = true
+	m.tree.fail(p)
+}
+
 func (m *member) deliver(ctx actor.Context, envelope *actor.MessageEnvelope) {
-	if m.stopping.Load() {
+	m.call(ctx, func() { ctx.Receive(envelope) })
+}
+
+// call runs a handler of the actor. A panic fails the task unless the actor is supervised. From
+// Stopping on it always does, because Proto.Actor would never finish stopping the actor.
+func (m *member) call(ctx actor.Context, handler func()) {
+	if m.stopping.Load() || !m.isSupervised(ctx) {
 		defer func() {
 			if value := recover(); value == errLateSpawn {
 				m.tree.refusedSpawn.Store(true)
 			} else if value != nil {
-				m.failed = true
-				m.tree.fail(&PanicError{Value: value, Stack: debug.Stack()})
+				m.fail(&PanicError{Value: value, Stack: debug.Stack()})
 			}
 		}()
 	}
-	ctx.Receive(envelope)
+	handler()
 }

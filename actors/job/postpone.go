@@ -38,6 +38,17 @@ func postponeStop(ctx actor.Context, ready func(), patient func() bool) *actor.P
 	return placeholder
 }
 
+// afterBacklog has an actor call fn once it has reached the messages that are sent from now on.
+func afterBacklog(ctx actor.Context, fn func()) {
+	process, _ := ctx.ActorSystem().ProcessRegistry.Get(ctx.Self())
+	sent, cancel := context.WithTimeout(context.Background(), probeTimeout) // the mailbox may be full
+	go func() {
+		defer cancel()
+		process.SendUserMessage(ctx.Self(), &probe{fn})
+	}()
+	<-sent.Done()
+}
+
 // awaitMailbox waits until an actor has answered a probe, or patient returns false. It repeats the
 // probe, which a full mailbox can drop. A late answer counts, because a busy actor may give no other.
 func awaitMailbox(process actor.Process, pid *actor.PID, patient func() bool) {

@@ -207,7 +207,7 @@ func crossed(t *testing.T) (got []string) {
 			case *actor.Terminated:
 				ctx.Stop(ctx.Self())
 			}
-		})))
+		}, restarts)))
 		check(t, p.result())
 	})
 	return got

@@ -24,7 +24,9 @@ var errLateSpawn = errors.New("an actor of the task spawned a child after it had
 //
 //   - It stops all its children once it has handled Stopping, and spawns no more.
 //   - It receives Stopped only after its children have, and after their last messages.
-//   - It finishes stopping even if it panics. The panic fails the task.
+//   - It drops the messages that were waiting when it gave up; see [member.handle].
+//   - Its panic fails the task, unless its parent has chosen a supervisor strategy.
+//   - It finishes stopping even if it panics. That panic always fails the task.
 //   - It receives nothing after Stopped.
 //
 // The job only waits. It must not send messages to IDs that it finds in the registry, because
