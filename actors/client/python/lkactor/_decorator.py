@@ -114,35 +114,22 @@ def decorate(
     @wraps(function)
     def call(*args: Any, **kwargs: Any) -> Any:
         block = new_block(name, *args, **kwargs)
-        leases = None
-        try:
-            with block as leases, _exposing(leases):
-                result = _finished(function, function(*args, **kwargs))
-                if has_once:
-                    _check_not_pending(function, result)
-                return result
-        except AlreadyDoneError as e:
-            if leases is not None:  # the error is from another job inside the function
-                raise
-            _log_skip(e)
-        return None
+        with _skipping_done_work(), block as leases, _exposing(leases):
+            result = _finished(function, function(*args, **kwargs))
+            if has_once:
+                _check_not_pending(function, result)
+            return result
 
     @wraps(function)
     async def call_async(*args: Any, **kwargs: Any) -> Any:
         block = new_block(name, *args, **kwargs)
-        leases = None
-        try:
+        with _skipping_done_work():
             async with block as leases:
                 with _exposing(leases):
                     result = _awaited(function, await function(*args, **kwargs))
                 if has_once:
                     _check_not_pending(function, result)
                 return result
-        except AlreadyDoneError as e:
-            if leases is not None:
-                raise
-            _log_skip(e)
-        return None
 
     return call_async if inspect.iscoroutinefunction(function) else call
 
@@ -185,11 +172,17 @@ def _may_be_task(function: object) -> bool:
     return not inspect.isroutine(function) and not isinstance(function, partial)
 
 
-def _log_skip(error: AlreadyDoneError) -> None:
-    operands = [error.lock, error.value]
-    if any(operand.startswith("-") for operand in operands):
-        operands.insert(0, "--")
-    warn_visibly(f"{error}; to repeat it, first run: lkactor once forget {shlex.join(operands)}")
+@contextmanager
+def _skipping_done_work() -> Iterator[None]:
+    try:
+        yield
+    except AlreadyDoneError as e:
+        if e.started:  # the error is from another job inside the function
+            raise
+        operands = [e.lock, e.value]
+        if any(operand.startswith("-") for operand in operands):
+            operands.insert(0, "--")
+        warn_visibly(f"{e}; to repeat it, first run: lkactor once forget {shlex.join(operands)}")
 
 
 @contextmanager

@@ -99,7 +99,7 @@ class Lease:
         """Raise LeaseLostError if the work must stop. This makes no network call."""
         loss = self._loss()
         if loss:
-            raise self._error(loss) from loss.error
+            raise self._error(loss)
 
     def release(self) -> None:
         """Release the lease, on any thread. Further calls do nothing.
@@ -123,14 +123,16 @@ class Lease:
             )
         self._release()
 
-    def _check_deadlock(self) -> None:
-        """Raise the DeadlockError that has ended the lease, if any, so that the caller retries."""
+    def _interruption(self) -> Exception:
+        """Return the error for a lost lease. A victim gets DeadlockError, so that it retries."""
         loss = self._loss()
-        if loss and loss.cause is Cause.DEADLOCK and loss.error:
-            raise loss.error
+        assert loss is not None
+        return loss.error if loss.cause is Cause.DEADLOCK and loss.error else self._error(loss)
 
     def _error(self, loss: Loss) -> LeaseLostError:
-        return LeaseLostError(f"lock {self.lock!r}, token {self.token}: {loss.text}")
+        error = LeaseLostError(f"lock {self.lock!r}, token {self.token}: {loss.text}")
+        error.__cause__ = loss.error
+        return error
 
     def _loss(self) -> Loss | None:
         """Return why the lease is unusable, if it is. Signal handlers may call this."""

@@ -7,9 +7,17 @@ from ._dispatcher import Call
 from ._lease import Lease
 from ._loop import wait_in_background
 from ._transport import Transport
-from .errors import LeaseLostError, NotRecordedError
+from .errors import Error, LeaseLostError, NotRecordedError
 
 RECORD_TIMEOUT = 30.0
+TASK_CANCELED = (
+    "the task was canceled and its work may be incomplete; "
+    "if the block has handled that cancellation, call uncancel() on the task"
+)
+EXITED = (
+    "sys.exit ended the block, as a signal handler might; "
+    "to record a success, leave the block normally, as in 'if code := main(): sys.exit(code)'"
+)
 
 
 class Record:
@@ -18,18 +26,18 @@ class Record:
     def __init__(self, lease: Lease, value: str) -> None:
         self._lease = lease
         self._value = value
-        self._deadline = now() + RECORD_TIMEOUT
+        self.deadline = 0.0  # the block sets it when it decides to record
         self._finished = Flag()
         self._cause: Exception | None = None
-        self._written = False
+        self.written = False
 
     async def send(self, transport: Transport, confirm: Callable[[float], Awaitable[None]]) -> None:
         """Record the value, unless confirm raises an error. confirm receives the deadline."""
         call = Call("MarkDone", {"lock": self._lease.lock, "once": self._value, "token": self._lease.token})
         try:
-            await confirm(self._deadline)
-            await transport.call(wait_in_background, call, self._deadline)
-            self._written = True
+            await confirm(self.deadline)
+            await transport.call(wait_in_background, call, self.deadline)
+            self.written = True
         except Exception as e:
             self._cause = e
         self._finished.set()
@@ -37,16 +45,21 @@ class Record:
     async def join(self, wait: Waiter) -> None:
         """Wait until the call has ended, so that the next holder of the lock sees the record."""
         # The call gives up at its deadline, unless the background thread is stuck.
-        deadline = self._deadline + MAX_WAIT
+        deadline = self.deadline + MAX_WAIT
         while not self._finished.is_set() and now() < deadline:
             await wait(self._finished, deadline)
 
-    def check(self) -> None:
-        """Raise LeaseLostError or NotRecordedError unless the call has succeeded."""
+    def problem(self, canceled: bool) -> Error | None:
+        """Return why there is no record, or None if it has been written."""
+        if self.written:
+            return None
         if isinstance(self._cause, LeaseLostError):
-            raise self._cause
-        if not self._written:
-            raise NotRecordedError(
-                f"lock {self._lease.lock!r}: the work succeeded, but {self._value!r} could not be recorded, "
-                f"so it may be repeated: {self._cause or 'timed out'}"
-            ) from self._cause
+            return self._cause
+        if self.deadline:
+            text = f"the work succeeded, but {self._value!r} could not be recorded, so it may be repeated"
+            text += f": {self._cause or 'timed out'}"
+        else:
+            text = f"{self._value!r} was not recorded, because {TASK_CANCELED if canceled else EXITED}"
+        error = NotRecordedError(f"lock {self._lease.lock!r}: {text}")
+        error.__cause__ = self._cause
+        return error

@@ -10,6 +10,7 @@ import math
 import os
 import sys
 from collections.abc import Callable, Collection
+from contextlib import nullcontext
 from dataclasses import replace
 
 from . import _request, errors
@@ -170,13 +171,12 @@ class SessionState:
                     request.lease.check()
             _request.in_use.update(requests)
 
-    def check_leases(self, leases: Collection[Lease]) -> None:
-        """Raise LeaseLostError if one of the leases of a block that has ended was lost."""
+    def losses(self, leases: list[Lease]) -> list[tuple[Lease, Loss]]:
+        """Return the known losses among the leases of a block that has ended."""
         # A close stops the leases one at a time, under the mutex. This block may have ended only
         # because the block that supplies its input was stopped first.
-        with self._mutex:
-            for lease in leases:
-                lease.check()
+        with self._mutex if self.has_threads() else nullcontext():
+            return [(lease, loss) for lease in leases if (loss := lease._loss()) and loss is not RELEASED]
 
     def finish(self, requests: Collection[Request]) -> None:
         """Stop the leases of requests that are done, and have the background thread clean up."""

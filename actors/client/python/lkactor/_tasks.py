@@ -1,14 +1,14 @@
 """The threads, greenlets and asyncio tasks that use locks.
 
 This module identifies a caller, so that the client can tell when one would wait for itself. It also
-cancels a task that has lost a lease, and keeps canceled work from counting as a success.
+cancels a task that has lost a lease, and notices when other code has canceled a task.
 """
 
 import math
 import os
 import sys
 import threading
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
@@ -17,11 +17,8 @@ from typing import Any, NamedTuple
 from weakref import WeakKeyDictionary, ref
 
 from . import _native
-from ._block import scope
 from ._clock import Flag, Waiter, in_loop, until, wait_in_asyncio
-from ._lease import Cause, Lease, unreleased
-from ._lock import Lock
-from .errors import NotRecordedError
+from ._lease import Lease, unreleased
 
 
 @dataclass
@@ -195,31 +192,27 @@ def _other_cancellations(task: Any) -> int:
     return _cancellations(task) - _losses.get(task, 0)
 
 
-@scope
-async def refuse_canceled_work(wait: Waiter, lock: Lock) -> AsyncIterator[None]:
-    """Fail a block with once if its task was canceled, because its work may be incomplete.
+def watch_cancellation(wait: Waiter) -> Callable[[], Awaitable[bool]]:
+    """Return a function that reports whether the current task, if any, has been canceled since.
 
-    Under asyncio.run, for example, Ctrl-C ends a subprocess immediately, but the task notices only
-    at its next await.
+    Work that ends normally may then be incomplete. Under asyncio.run, for example, Ctrl-C ends a
+    subprocess immediately, but the task notices only at its next await.
     """
     task = _current_task()
-    if task is None:
-        yield
-        return
-    earlier_cancellations = _cancellations(task)
+    earlier_cancellations = _cancellations(task) if task else 0
     suspended = Flag()
-    task.get_loop().call_soon(suspended.set)
-    yield
-    if wait is wait_in_asyncio:
-        await sys.modules["asyncio"].sleep(0)  # raises a cancellation that is pending
-    # Before Python 3.13, TaskGroup and some libraries cancel a healthy task without taking that
-    # back. They cannot have done so if the task has never awaited anything.
-    count_is_reliable = sys.version_info >= (3, 13) or not suspended.is_set()
-    if count_is_reliable and _cancellations(task) > earlier_cancellations:
-        raise NotRecordedError(
-            f"lock {lock.name!r}: {lock.once!r} was not recorded, because the task was canceled and its work may "
-            "be incomplete; if the block has handled that cancellation, call uncancel() on the task"
-        )
+    if task:
+        task.get_loop().call_soon(suspended.set)
+
+    async def was_canceled() -> bool:
+        if wait is wait_in_asyncio:
+            await sys.modules["asyncio"].sleep(0)  # raises a cancellation that is pending
+        # Before Python 3.13, TaskGroup and some libraries cancel a healthy task without taking that
+        # back. They cannot have done so if the task has never awaited anything.
+        count_is_reliable = sys.version_info >= (3, 13) or not suspended.is_set()
+        return bool(task) and count_is_reliable and _cancellations(task) > earlier_cancellations
+
+    return was_canceled
 
 
 @contextmanager
@@ -275,14 +268,11 @@ def cancel_on_loss(leases: list[Lease]) -> Iterator[None]:
         return
     if not lost:
         raise canceled
-    loss = lost[0]._loss()
-    assert loss is not None
-    # A victim gets the error that the inner acquire would have raised, so that the caller retries.
-    error = loss.error if loss.cause is Cause.DEADLOCK and loss.error else lost[0]._error(loss)
+    error = lost[0]._interruption()
     if _cancellations(task) > earlier_cancellations:
         # An earlier cancellation may be a leftover that no code expects. The sender of a later one,
         # such as a TaskGroup that has failed, knows that the work is unfinished and may repeat it.
         if canceled_before_loss:
             _hide_loss(error)
         raise canceled
-    raise error from (canceled if error is loss.error else loss.error or canceled)
+    raise error from error.__cause__ or canceled

@@ -20,27 +20,18 @@ class Watchdog:
 
     def __init__(self, name: str) -> None:
         self._name = name
-        self._blocks: set[tuple[Request, ...]] = set()
-
-    def add(self, block: tuple[Request, ...]) -> None:
-        self._blocks.add(block)
-
-    def discard(self, block: tuple[Request, ...]) -> None:
-        self._blocks.discard(block)
-
-    def has_blocks(self) -> bool:
-        return bool(self._blocks)
+        self.blocks: set[tuple[Request, ...]] = set()
 
     def report_due(self) -> float:
         """Report each block that is overdue, once. Return when to check again."""
-        return min(map(self._inspect, self._blocks.copy()), default=math.inf)
+        return min(map(self._inspect, self.blocks.copy()), default=math.inf)
 
     def _inspect(self, block: tuple[Request, ...]) -> float:
         leases = unreleased([request.lease for request in block if request.lease])
         due = min((lease._stopped_at for lease in leases), default=math.inf) + REPORT_RUNNING_AFTER
         if now() < due:
             return due
-        self._blocks.discard(block)
+        self.blocks.discard(block)
         if not block[0].caller.is_stranded():
             text = (
                 "job %r is still running %g s after it was told to stop, under the locks %r; "

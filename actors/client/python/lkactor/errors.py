@@ -60,8 +60,13 @@ class WaitEdge(_typing.NamedTuple):
 
 
 class Error(Exception):
-    """The base class. Raised directly for invalid arguments, quotas and canceled requests."""
+    """The base class. Raised directly for invalid arguments, quotas and canceled requests.
 
+    started becomes true when the error leaves a block whose work has begun, even if it comes from an
+    inner block that never began.
+    """
+
+    started: bool = False
     _quota_full = False  # the request could succeed once other sessions of the user have ended
     _refused = False  # a lock was busy, and the request was not allowed to wait
     _revoked = False  # an operator has canceled the request

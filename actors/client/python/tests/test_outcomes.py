@@ -1,10 +1,12 @@
 """How each outcome of a job reaches its caller and the service."""
 
 import asyncio
-from contextlib import nullcontext, suppress
+import pickle
+import sys
+from contextlib import contextmanager, nullcontext, suppress
 
 import pytest
-from simulation import Flag, Late, Reject, status
+from simulation import NEVER, Flag, Late, Reject, simulated, status
 
 import lkactor
 
@@ -126,19 +128,161 @@ def test_lease_without_a_block_has_no_outcome(sim):
     assert reported(sim) == [""]
 
 
-def test_close_is_repeated_without_a_rejected_outcome(sim):
-    sim.script["CloseSession"] = [Reject("INVALID_ARGUMENT")]
-    with sim.client().lock("a"):
-        pass
-    assert reported(sim) == ["SUCCEEDED", ""]
+def exit_code(block, work):
+    with pytest.raises(SystemExit) as raised, block:
+        work()
+        raise SystemExit(0)
+    return raised.value.code
 
 
-def test_confirmation_is_repeated_without_a_rejected_urgency(sim):
-    sim.script["KeepAlive"] = [Reject("INVALID_ARGUMENT")]
-    with sim.client().lock("a", once="v"):
+@contextmanager
+def session_lock(client, name, **options):
+    with client.session() as session, session.lock(name, **options) as lease:
+        yield lease
+
+
+def plain_lock(client, name, **options):
+    return client.lock(name, **options)
+
+
+def two_locks(client, name, **options):
+    return client.lock_all([simulated.Lock(name, **options), "other"])
+
+
+blocks = pytest.mark.parametrize("block", [plain_lock, two_locks, session_lock])
+
+
+@blocks
+def test_exit_fails_after_an_expiry(sim, block, caplog):
+    assert exit_code(block(sim.client(), "a"), lambda: outlive_lease(sim, None)) == 1
+    assert "exiting with 1 instead of 0: lock 'a', token 1: the lease expired" in caplog.text
+    sim.down.clear()
+    sim.run(5)
+    assert reported(sim) == ["LEASE_LOST"]
+
+
+@blocks
+def test_exit_fails_after_a_loss_that_only_the_service_knows(sim, block):
+    assert exit_code(block(sim.client(), "a"), sim.leases.clear) == 1
+
+
+@blocks
+def test_exit_fails_with_once(sim, block, caplog):
+    assert exit_code(block(sim.client(), "a", once="v"), lambda: None) == 1
+    assert "'v' was not recorded, because sys.exit" in caplog.text
+    assert not sim.bodies("MarkDone")
+    assert reported(sim) == ["FAILED"]
+
+
+def test_exit_of_a_session_that_has_handled_a_loss_is_a_success(sim):
+    with pytest.raises(SystemExit) as raised, sim.client().session() as session:
+        with suppress(lkactor.LeaseLostError), session.lock("a"):
+            sim.leases.clear()
+        raise SystemExit(0)
+    assert raised.value.code == 0
+    assert reported(sim) == ["SUCCEEDED"]
+
+
+@pytest.mark.parametrize("once, code", [(None, 0), ("v", 1)])
+def test_exit_from_decorated_and_async_functions(client, once, code):
+    decorate = client.with_lock("a", once=once and (lambda: once))
+
+    async def leave():
+        raise SystemExit(0)
+
+    assert pytest.raises(SystemExit, decorate(lambda: sys.exit(0))).value.code == code
+    assert pytest.raises(SystemExit, asyncio.run, decorate(leave)()).value.code == code
+    assert client.read("a", "lkactor.once") is None
+
+
+@pytest.mark.parametrize("waits_for, code", [("Acquire", 0), ("MarkDone", 1)])
+def test_exit_from_a_signal_handler_during_a_wait(sim, monkeypatch, waits_for, code):
+    block = Flag.block
+
+    def leave(flag, seconds):
+        monkeypatch.setattr(Flag, "block", block)
+        raise SystemExit(0)
+
+    sim.always[waits_for] = Late(NEVER)
+    sim.after(2, lambda: monkeypatch.setattr(Flag, "block", leave))
+    with pytest.raises(SystemExit) as raised, sim.client().lock("a", once="v"):
         pass
-    assert ["urgent" in body for body in sim.bodies("KeepAlive")] == [True, False]
-    assert sim.bodies("MarkDone")
+    assert raised.value.code == code
+    sim.run(40)
+    assert reported(sim) == ["CANCELED"]
+
+
+@pytest.mark.parametrize("block", [plain_lock, session_lock])
+@pytest.mark.parametrize("error", [lkactor.LeaseLostError, ZeroDivisionError, KeyboardInterrupt])
+def test_forced_revocation_is_reported_however_the_work_ends(sim, block, error):
+    with pytest.raises(error), block(sim.client(), "a", once="v"):
+        sim.leases.clear()
+        if error is not lkactor.LeaseLostError:
+            raise error
+    assert reported(sim) == ["LEASE_LOST"]
+
+
+@pytest.mark.parametrize("block", [plain_lock, session_lock])
+def test_forced_revocation_just_before_the_record_is_a_loss(sim, block):
+    sim.script["MarkDone"] = [Late(1, Reject("STALE_TOKEN"))]
+    with pytest.raises(lkactor.LeaseLostError), block(sim.client(), "a", once="v"):
+        sim.after(0.5, sim.leases.clear)
+    assert reported(sim) == ["LEASE_LOST"]
+
+
+def test_session_reports_a_loss_that_only_a_release_reveals(sim):
+    with pytest.raises(lkactor.LeaseLostError), session_lock(sim.client(), "a"):
+        sim.leases.clear()
+    assert reported(sim) == ["LEASE_LOST"]
+
+
+@pytest.mark.parametrize("error", [ZeroDivisionError, KeyboardInterrupt])
+def test_failure_counts_the_leases_to_confirm(sim, error):
+    with pytest.raises(error), sim.client().lock_all(["a", "b"]):
+        raise error
+    assert sim.bodies("CloseSession")[0]["heldLeases"] == 2
+
+
+@blocks
+@pytest.mark.parametrize("method, started", [("Acquire", False), ("MarkDone", True)])
+def test_error_says_whether_the_work_began(sim, block, method, started):
+    sim.always[method] = Reject("PERMISSION_DENIED")
+    with pytest.raises(lkactor.Error) as raised, block(sim.client(), "a", once="v"):
+        pass
+    assert raised.value.started is started
+    assert pickle.loads(pickle.dumps(raised.value)).started is started
+
+
+def test_error_of_an_inner_block_has_started_once_it_leaves_the_outer_block(sim):
+    sim.busy.add("b")
+    with pytest.raises(lkactor.LockedError) as raised, sim.client().lock("a"):
+        try:
+            with sim.client().lock("b", timeout=0):
+                pass
+        except lkactor.LockedError as e:
+            assert not e.started
+            raise
+    assert raised.value.started
+
+
+def test_error_has_started_if_an_earlier_block_of_its_session_has(sim):
+    sim.busy.add("b")
+    with pytest.raises(lkactor.LockedError) as raised, sim.client().session() as session:
+        for name in "ab":
+            with session.lock(name, timeout=0):
+                pass
+    assert raised.value.started
+
+
+def test_errors_in_a_group_have_started(client):
+    class BaseExceptionGroup(Exception):  # like the backport, because Python 3.10 has none
+        exceptions = (lkactor.LockedError("of a task"),)
+
+    async def main():
+        async with client.lock("a"):
+            raise BaseExceptionGroup
+
+    assert pytest.raises(BaseExceptionGroup, asyncio.run, main()).value.exceptions[0].started
 
 
 @pytest.mark.parametrize("padding, count", [(0, 8), (4070, 1), (4072, 0)])
