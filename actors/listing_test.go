@@ -1,6 +1,7 @@
 package actors_test
 
 import (
+	"cmp"
 	"flag"
 	"go/ast"
 	"go/token"
@@ -104,6 +105,7 @@ func (l listing) index(s source) {
 			for _, spec := range decl.Specs {
 				switch spec := spec.(type) {
 				case *ast.TypeSpec:
+					spec.Doc = cmp.Or(spec.Doc, decl.Doc)
 					add(spec.Name.Name, spec, decl.Tok)
 				case *ast.ValueSpec:
 					if decl.Tok == token.CONST && spec.Values == nil {
@@ -126,6 +128,12 @@ func (l listing) visit(fullName string) {
 	}
 	l.seen[fullName] = true
 	_, name, _ := strings.Cut(fullName, ".")
+	for _, d := range l.decls[fullName] {
+		if spec, ok := d.node.(*ast.TypeSpec); ok && isUnstable(spec.Doc) {
+			l.add(d, name, "unstable", nil) // and so are its members
+			return
+		}
+	}
 	for _, d := range l.decls[fullName] {
 		switch node := d.node.(type) {
 		case *ast.ValueSpec:

@@ -73,15 +73,25 @@ var (
 	errRevokedByForce = fmt.Errorf("%w by force", ErrRevoked)
 	errSessionGone    = fmt.Errorf("%w; an operator ended it, the service lost its state, or this machine was paused",
 		ErrSessionNotFound)
-	errOverslept = errors.New("expired while this machine was asleep, according to the wall clock")
-	errDetached  = fmt.Errorf("session detached: %w", context.Canceled)
-	errReleased  = fmt.Errorf("lease released: %w", context.Canceled)
+	// errUnprotected marks a loss after which another holder may have had the lock.
+	errUnprotected = fmt.Errorf("%w", ErrLeaseLost)
+	errToldToStop  = errors.New("it had been told to stop, and may be incomplete")
+	errOverslept   = errors.New("expired while this machine was asleep, according to the wall clock")
+	errDetached    = fmt.Errorf("session detached: %w", context.Canceled)
+	errReleased    = fmt.Errorf("lease released: %w", context.Canceled)
 )
 
 // isContextError reports whether err comes from a context. It then matches the context's cause too,
 // which may be any error of another job.
 func isContextError(err error) bool {
 	return errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
+}
+
+// isTimeout reports whether the caller's own time has run out. The cause of a cancellation can be
+// another job's timeout, as in an errgroup.
+func isTimeout(err error) bool {
+	isCanceled := errors.Is(err, context.Canceled) && !errors.Is(err, transport.ErrDeadline)
+	return errors.Is(err, context.DeadlineExceeded) && !isCanceled
 }
 
 // fullQuota returns the rejection in err if it says that other sessions fill a quota, and otherwise
@@ -125,10 +135,6 @@ func (e *leaseErrors) Unwrap() []error { return e.errs }
 
 func (e *leaseErrors) Error() string {
 	return fmt.Sprintf("%v\nand %d more", errors.Join(e.errs[:maxErrorLines]...), len(e.errs)-maxErrorLines)
-}
-
-func notRecorded(value string, cause error) error {
-	return fmt.Errorf("the work succeeded, but %q %w, so it may be repeated: %w", value, ErrNotRecorded, cause)
 }
 
 // replacedError returns the error for a request with the given version whose status is REPLACED.

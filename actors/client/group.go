@@ -195,7 +195,7 @@ func (s *Session) cancelLastSet(leases []*Lease) *pb.Request {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	set := slices.DeleteFunc(slices.Clone(leases), func(l *Lease) bool { return l.seq != s.seq || l.released })
+	set := slices.DeleteFunc(slices.Clone(leases), func(l *Lease) bool { return l.seq != s.seq || l.state.release == releaseBegun })
 	// Operators should see an expiry as such, and only a release can report one. A set with an
 	// expired lease therefore needs separate releases (N7). If the set has a minimum hold, it is
 	// canceled all the same, because clearing the hold matters more than recording the expiry. A
@@ -203,7 +203,7 @@ func (s *Session) cancelLastSet(leases []*Lease) *pb.Request {
 	hasMinHold := slices.ContainsFunc(set, func(l *Lease) bool { return l.minHold })
 	for _, l := range set {
 		l.checkExpiry()
-		if l.kept || l.timedOut && !hasMinHold {
+		if l.state.release == releaseAtClose || l.state.use == useExpired && !hasMinHold {
 			return nil
 		}
 	}
@@ -211,8 +211,8 @@ func (s *Session) cancelLastSet(leases []*Lease) *pb.Request {
 		return nil
 	}
 	for _, l := range set {
-		l.stop(errReleased)
-		l.released = true
+		l.stop(useFinished, errReleased)
+		l.beginRelease()
 		l.remove()
 	}
 	return s.queueCancel(s.seq)
@@ -236,7 +236,7 @@ func (g *Group) stop() error {
 	// Check all leases first, because stopping one cancels the group with its cause.
 	lost := g.lossLocked()
 	for _, l := range g.leases {
-		l.stop(errReleased)
+		l.stop(useFinished, errReleased)
 	}
 	g.cancel(errReleased)
 	return lost
@@ -249,16 +249,34 @@ func (g *Group) loss() error {
 	return g.lossLocked()
 }
 
-// endWork is called when the work has succeeded. It reports whether no lease has been lost so far.
-// If so, a later expiry or shutdown is not a loss, because the work was protected to its end.
-func (g *Group) endWork() bool {
+// endWork is called when the work has succeeded. If no lease has been lost so far, a later expiry or
+// shutdown is not a loss, because the work was protected to its end. endWork then returns the lease
+// with Once, if any.
+func (g *Group) endWork() (once *Lease) {
 	g.session.mu.Lock()
 	defer g.session.mu.Unlock()
 	for _, l := range g.leases {
 		l.checkWallClock()
+		if l.once != "" {
+			l.keepUntilClose()
+			once = l
+		}
 	}
 	g.workEnded = g.lossLocked() == nil
-	return g.workEnded
+	if !g.workEnded {
+		return nil
+	}
+	return once
+}
+
+// EndedInTime is for work that has called [Lease.Expire], and has then ended before the deadline
+// after all. That expiry no longer counts as a loss. The work must return right afterwards.
+//
+// Unstable: it is exported for the lkactor command, and any release may change it.
+func (g *Group) EndedInTime() {
+	g.session.mu.Lock()
+	defer g.session.mu.Unlock()
+	g.workEnded = true
 }
 
 func (g *Group) lossLocked() error {
@@ -266,9 +284,11 @@ func (g *Group) lossLocked() error {
 	for _, l := range g.leases {
 		l.checkExpiry()
 		// Unlike a revocation, these losses cannot have begun before the work ended.
-		wasHeldUntilLost := l.settled || l.timedOut || errors.Is(l.lost, ErrClosed) || errors.Is(l.lost, ErrStopped)
+		lost := l.state.loss()
+		wasHeldUntilLost := l.state.proof == proofSettled || l.state.use == useExpired ||
+			errors.Is(lost, ErrClosed) || errors.Is(lost, ErrStopped)
 		if !g.workEnded || !wasHeldUntilLost {
-			losses = append(losses, l.lost)
+			losses = append(losses, lost)
 		}
 	}
 	return joinLeaseErrors(losses)

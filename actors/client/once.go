@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -11,47 +12,25 @@ import (
 // recordTimeout limits the attempts to record the value of [Once].
 const recordTimeout = 30 * time.Second
 
-// MarkDone records that the work has succeeded for the lease's value of [Once]. [Client.Run] does
-// that itself, unless a lease was lost. MarkDone is for work that has called [Lease.Expire], and
-// has then succeeded before the deadline after all. That work must return right afterwards.
-//
-// MarkDone first asks the service whether the job's leases have lasted, and returns [ErrLeaseLost]
-// if they have not. Every other error matches [ErrNotRecorded]. The record is fenced like
-// [Client.Write], but is retried for up to 30 s. MarkDone has no context, because stopping a job
-// does not undo its work.
-//
-// Unstable: it is exported for the lkactor command, and any release may change it.
-func (l *Lease) MarkDone() error {
-	if l.once == "" {
-		return fmt.Errorf("%w: lock %q was acquired without Once, so its work %w", ErrInvalidArgument, l.Lock(), ErrNotRecorded)
+// markDone records that the work has succeeded for the lease's value of Once, if the service
+// confirms that the job's leases have lasted. It returns either their losses or why the record has
+// failed. It has no context, because stopping a job does not undo its work.
+func (l *Lease) markDone(toldToStop bool) (lost, err error) {
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("the work succeeded, but %q %w, so it may be repeated: %w", l.once, ErrNotRecorded, err)
+		}
+	}()
+	// Work that shuts down gracefully often reports success without being complete.
+	if cause := context.Cause(l.group.ctx); toldToStop || cause != nil && !errors.Is(cause, errUnprotected) {
+		return nil, errToldToStop
 	}
-	l.keepUntilClose()
 	ctx, cancel := context.WithTimeout(context.Background(), recordTimeout)
 	defer cancel()
-	lost, err := l.group.confirm(ctx)
-	if lost != nil {
-		return lost
-	}
-	if err != nil {
-		return notRecorded(l.once, fmt.Errorf("confirm the leases: %w", err))
+	if lost, err = l.group.confirm(ctx); lost != nil || err != nil {
+		return lost, err
 	}
 	req := &pb.MarkDoneRequest{Lock: l.Lock(), Once: l.once, Token: l.granted.Token}
 	_, err = l.session.client.do(ctx, "mark done", l.Lock(), &pb.Request{Op: &pb.Request_MarkDone{MarkDone: req}})
-	if err != nil {
-		return notRecorded(l.once, err)
-	}
-	return nil
-}
-
-// keepUntilClose prevents any release of the lease, even at its deadline, so that its lock passes
-// on only when the job closes its session.
-//
-// The record must reach the service before the next job is granted the lock, because that job is
-// skipped only if its value is recorded by then (N14). An outage can delay the record beyond the
-// local deadline, while the service still has the lease. A release would then race with the record,
-// and the next job would repeat the work if the release won.
-func (l *Lease) keepUntilClose() {
-	l.session.mu.Lock()
-	defer l.session.mu.Unlock()
-	l.kept = true
+	return nil, err
 }

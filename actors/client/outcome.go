@@ -1,93 +1,143 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"time"
+	"fmt"
 
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// This file decides how a job has ended. The request that closes the job's session carries that
-// outcome, and the service records it (A6).
+// This file decides how a job has ended. The caller's Outcome and error, the exit code of "lkactor
+// run" and the entry in the history (A6) all follow from facts.decide.
 
-// reportOutcome gives the job's session the outcome to close with. err is the job's error so far.
-func (r *runner) reportOutcome(ctx context.Context, err error) {
-	outcome := &pb.Outcome{Kind: r.outcomeKind(ctx, err)}
-	if r.job.OnEnd != nil {
-		r.job.OnEnd(outcome, err)
-	}
-	s := r.session
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !s.closing {
-		s.outcome = outcome
-	}
+// An Outcome says how a job has ended. Its error is nil exactly if it is Succeeded or Skipped.
+// Later releases may add outcomes.
+type Outcome string
+
+// The outcomes of a job. Those from Replaced on are the ends of a wait.
+const (
+	Succeeded   Outcome = "succeeded"    // the work returned nil, and held its locks throughout
+	Skipped     Outcome = "skipped"      // another job had succeeded for the value of [Once]
+	Failed      Outcome = "failed"       // the work returned an error, without being told to stop
+	Panicked    Outcome = "panicked"     // only job.Done has this, because Run passes a panic on
+	Canceled    Outcome = "canceled"     // its context or Close stopped the wait, or work that then failed
+	Revoked     Outcome = "revoked"      // an operator told it to stop, and left it its locks meanwhile
+	LeaseLost   Outcome = "lease lost"   // the work may have been unprotected, whatever it returned
+	Deadlocked  Outcome = "deadlocked"   // a deadlock interrupted the work, which could not begin again
+	Interrupted Outcome = "interrupted"  // Once was not recorded, because the work was told to stop
+	NotRecorded Outcome = "not recorded" // the work succeeded, but the record of Once failed
+	Replaced    Outcome = "replaced"     // a higher version of [Latest] is waiting or has had the lock
+	Busy        Outcome = "busy"         // a lock or a quota was taken, and the job may not wait
+	TimedOut    Outcome = "timed out"    // its time ran out while a lock was busy
+	Unavailable Outcome = "unavailable"  // its time ran out on a silent service or a full quota
+	Drained     Outcome = "drained"      // its WaitContext ended the wait
+	Rejected    Outcome = "rejected"     // it is invalid, forbidden, over a limit or would wait for itself
+)
+
+// recordedAs has the history's entry for each outcome that has one.
+var recordedAs = map[Outcome]pb.OutcomeKind{
+	Succeeded:   pb.OutcomeKind_OUTCOME_KIND_SUCCEEDED,
+	Failed:      pb.OutcomeKind_OUTCOME_KIND_FAILED,
+	NotRecorded: pb.OutcomeKind_OUTCOME_KIND_FAILED,
+	TimedOut:    pb.OutcomeKind_OUTCOME_KIND_FAILED,
+	Unavailable: pb.OutcomeKind_OUTCOME_KIND_FAILED,
+	Rejected:    pb.OutcomeKind_OUTCOME_KIND_FAILED,
+	Panicked:    pb.OutcomeKind_OUTCOME_KIND_PANICKED,
+	Canceled:    pb.OutcomeKind_OUTCOME_KIND_CANCELED,
+	Revoked:     pb.OutcomeKind_OUTCOME_KIND_CANCELED,
+	Interrupted: pb.OutcomeKind_OUTCOME_KIND_CANCELED,
+	LeaseLost:   pb.OutcomeKind_OUTCOME_KIND_LEASE_LOST,
+	Deadlocked:  pb.OutcomeKind_OUTCOME_KIND_LEASE_LOST,
 }
 
-// outcomeKind returns zero if the job has no outcome. The work's own error can match anything, such
-// as the loss of a nested job, so it only shows that the work has not succeeded.
-func (r *runner) outcomeKind(ctx context.Context, err error) pb.OutcomeKind {
+// facts are what has happened to a job. They are about the latest call of its work.
+type facts struct {
+	panicked bool  // in the work or the function of OnWait, or by runtime.Goexit
+	wait     error // why the job did not get its locks
+	drained  bool  // its WaitContext was done by then
+	failure  error // the work's own error, which can match anything, such as a nested job's loss
+	deadlock error // the deadlock that has made the work fail
+	stop     error // why the job had been told to stop when its work ended
+	record   error // why Once has not recorded a success
+	loss     error // the losses and the revocation that the client knew of before the close
+	revealed error // those that only the service's last responses have shown
+}
+
+// decide returns the outcome and the error of a job.
+func (f facts) decide() (Outcome, error) {
+	unprotected := errors.Is(f.loss, errUnprotected) || errors.Is(f.revealed, errUnprotected)
+	err := joinLoss(f.ownError(), f.loss)
+	// An ordinary revocation that the work never noticed does not fail it.
+	if err != nil || f.panicked || unprotected {
+		err = joinLoss(err, f.revealed)
+	}
+
 	switch {
-	case !r.returned:
-		return pb.OutcomeKind_OUTCOME_KIND_PANICKED
-	case r.result.Skipped:
-		return pb.OutcomeKind_OUTCOME_KIND_UNSPECIFIED
-	case !r.result.Started:
-		return r.outcomeOfWait(err)
-	case err == nil && !errors.Is(r.session.jobStopCause(), ErrRevoked):
-		return pb.OutcomeKind_OUTCOME_KIND_SUCCEEDED
-	case r.lost != nil && !isOrderlyStop(r.lost):
-		return pb.OutcomeKind_OUTCOME_KIND_LEASE_LOST
-	case r.lost != nil || r.stopped(ctx) != nil:
-		return pb.OutcomeKind_OUTCOME_KIND_CANCELED
+	case f.panicked:
+		return Panicked, err
+	case errors.Is(f.wait, errDone):
+		return Skipped, nil
+	case f.deadlock != nil:
+		return Deadlocked, err
+	case f.wait != nil:
+		return f.endOfWait(), err
+	case unprotected:
+		return LeaseLost, err
+	case errors.Is(f.loss, ErrRevoked):
+		return Revoked, err
+	case f.loss != nil, f.failure != nil && f.stop != nil:
+		return Canceled, err
+	case f.failure != nil:
+		return Failed, err
+	case errors.Is(f.record, errToldToStop):
+		return Interrupted, err
+	case f.record != nil:
+		return NotRecorded, err
 	}
-	return pb.OutcomeKind_OUTCOME_KIND_FAILED
+	return Succeeded, nil
 }
 
-// outcomeOfWait is like outcomeKind, for a job whose work has never begun.
-func (r *runner) outcomeOfWait(err error) pb.OutcomeKind {
-	busy := errors.Is(err, ErrLocked) || fullQuota(err) != nil
-	refused := (busy || errors.Is(err, ErrReplaced)) && !isContextError(err)
+func (f facts) endOfWait() Outcome {
+	// The error of a context also matches its cause, which can be anything, so contexts come first.
+	switch err := f.wait; {
+	case isContextError(err) && f.drained:
+		return Drained
+	case isTimeout(err) && errors.Is(err, ErrLocked):
+		return TimedOut
+	case isTimeout(err):
+		return Unavailable
+	case errors.Is(err, context.Canceled), errors.Is(err, ErrClosed), errors.Is(err, ErrStopped):
+		return Canceled
+	case errors.Is(err, ErrRevoked):
+		return Revoked
+	case errors.Is(err, ErrReplaced):
+		return Replaced
+	case errors.Is(err, ErrLocked), fullQuota(err) != nil:
+		return Busy
+	}
+	return Rejected
+}
+
+// ownError returns the job's error without its losses.
+func (f facts) ownError() error {
 	switch {
-	case refused || r.job.WaitContext.Err() != nil:
-		return pb.OutcomeKind_OUTCOME_KIND_UNSPECIFIED
-	case errors.Is(err, context.DeadlineExceeded):
-		return pb.OutcomeKind_OUTCOME_KIND_FAILED
-	case errors.Is(err, context.Canceled) || errors.Is(err, ErrRevoked) || errors.Is(err, ErrClosed):
-		return pb.OutcomeKind_OUTCOME_KIND_CANCELED
+	case f.deadlock == nil || f.panicked:
+		return cmp.Or(f.wait, f.failure, f.record)
+	case f.wait == nil:
+		return fmt.Errorf("%w (last attempt: %w)", f.stop, f.failure)
+	case errors.Is(f.wait, ErrLocked): // which would pass for "nothing has happened"
+		return fmt.Errorf("%w; on the next attempt: %v", f.deadlock, f.wait)
 	}
-	return pb.OutcomeKind_OUTCOME_KIND_FAILED
+	return fmt.Errorf("%w; on the next attempt: %w", f.deadlock, f.wait)
 }
 
-// isOrderlyStop reports whether a loss only told the work to stop, and left it its locks meanwhile.
-func isOrderlyStop(lost error) bool {
-	return errors.Is(lost, ErrClosed) || errors.Is(lost, ErrRevoked) && !errors.Is(lost, errRevokedByForce)
-}
-
-// closeRequest returns the request that ends the session. leases and expired are from beginClose.
-// All releases must have been acknowledged, because their responses can reveal a loss.
-func (s *Session) closeRequest(leases []*Lease, expired bool) *pb.CloseSessionRequest {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	req := &pb.CloseSessionRequest{SessionId: s.id, Expired: expired}
-	kind := s.outcome.GetKind()
-	if kind == pb.OutcomeKind_OUTCOME_KIND_UNSPECIFIED {
-		return req
+// joinLoss adds a loss or revocation, if any, to err, unless that already reports as much.
+func joinLoss(err, lost error) error {
+	adds := func(target error) bool { return errors.Is(lost, target) && !errors.Is(err, target) }
+	if adds(ErrLeaseLost) || adds(ErrRevoked) || adds(errUnprotected) {
+		return errors.Join(err, lost)
 	}
-	req.Outcome = s.outcome
-	if kind != pb.OutcomeKind_OUTCOME_KIND_SUCCEEDED {
-		return req
-	}
-	if len(s.unreported) > 0 {
-		req.Outcome = &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_KIND_LEASE_LOST}
-		return req
-	}
-	for _, l := range s.unconfirmed(leases) {
-		// Any other lease may have expired after its work, which does not fail the job.
-		if time.Now().Before(l.deadline) || l.overslept {
-			req.HeldLeases++
-		}
-	}
-	return req
+	return err
 }

@@ -35,25 +35,25 @@ func TestWorkReportsItsOutcome(t *testing.T) {
 		{"early release", "SUCCEEDED 1", func(ctx context.Context, g *client.Group, _ func(bool)) error {
 			return g.Lease("a").Release(ctx)
 		}},
-		{"loss of a nested job", "FAILED 0", func(context.Context, *client.Group, func(bool)) error {
+		{"loss of a nested job", "FAILED 2", func(context.Context, *client.Group, func(bool)) error {
 			return client.ErrLeaseLost
 		}},
-		{"panic", "PANICKED 0", func(context.Context, *client.Group, func(bool)) error { panic("bug") }},
-		{"time limit", "CANCELED 0", func(ctx context.Context, _ *client.Group, _ func(bool)) error {
+		{"panic", "PANICKED 2", func(context.Context, *client.Group, func(bool)) error { panic("bug") }},
+		{"time limit", "CANCELED 2", func(ctx context.Context, _ *client.Group, _ func(bool)) error {
 			<-ctx.Done()
 			return errors.New("interrupted")
 		}},
-		{"revocation", "CANCELED 0", func(ctx context.Context, _ *client.Group, revoke func(bool)) error {
+		{"revocation", "CANCELED 1", func(ctx context.Context, _ *client.Group, revoke func(bool)) error {
 			revoke(false)
 			<-ctx.Done()
 			return nil
 		}},
-		{"force", "LEASE_LOST 0", func(ctx context.Context, _ *client.Group, revoke func(bool)) error {
+		{"force", "LEASE_LOST 1", func(ctx context.Context, _ *client.Group, revoke func(bool)) error {
 			revoke(true)
 			<-ctx.Done()
 			return nil
 		}},
-		{"force and release", "LEASE_LOST 0", func(ctx context.Context, g *client.Group, revoke func(bool)) error {
+		{"force and release", "LEASE_LOST 1", func(ctx context.Context, g *client.Group, revoke func(bool)) error {
 			revoke(true)
 			ctx, cancel := context.WithCancel(ctx)
 			cancel()
@@ -98,7 +98,7 @@ func TestClosingTheClientCancelsItsJobs(t *testing.T) {
 			<-ctx.Done()
 			return ctx.Err()
 		})
-		wantEqual(t, "outcomes", s.reported(), "CANCELED 0")
+		wantEqual(t, "outcomes", s.reported(), "CANCELED 1")
 	})
 }
 

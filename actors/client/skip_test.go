@@ -86,7 +86,6 @@ func TestSkipOptionsRefuseMisuse(t *testing.T) {
 		wantMessage(t, err, "invalid argument: .* only to WithLock")
 		_, err = s.Acquire(t.Context(), "a", client.Latest(0))
 		wantMessage(t, err, "invalid argument: .* must be positive")
-		wantError(t, acquire(t, s, "a").MarkDone(), client.ErrInvalidArgument, client.ErrNotRecorded)
 	})
 }
 

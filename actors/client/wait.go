@@ -1,14 +1,12 @@
 package client
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
 	"time"
 
-	"github.com/leasekeeper/lkactor/actors/client/transport"
 	"github.com/leasekeeper/lkactor/actors/internal/backlog"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -115,10 +113,7 @@ func (w *wait) succeeded(leases []*Lease) {
 // that was turned away.
 func (w *wait) annotate(err error) error {
 	o := w.obstacle
-	// The cause of a cancellation can be another job's timeout, as in an errgroup.
-	isCanceled := errors.Is(err, context.Canceled) && !errors.Is(err, transport.ErrDeadline)
-	isTimeout := errors.Is(err, context.DeadlineExceeded) && !isCanceled
-	if !isTimeout || time.Now().After(o.Until) {
+	if !isTimeout(err) || time.Now().After(o.Until) {
 		return err
 	}
 	if failure, ok := errors.AsType[*AcquireError](err); ok {

@@ -126,7 +126,7 @@ func describeOutcome(req *pb.CloseSessionRequest, c *clientRecord, held []*pb.Le
 	detail := &lease.EventDetail{
 		Outcome: lease.Outcome{Kind: lease.OutcomeKind(o.Kind), ExitCode: o.ExitCode, Signal: o.Signal},
 	}
-	if detail.Outcome.Kind == lease.Succeeded && len(held) < int(req.HeldLeases) {
+	if detail.Outcome.Kind != lease.Panicked && len(held) < int(req.HeldLeases) {
 		detail.Outcome.Kind = lease.LeaseLost
 	}
 	for _, l := range held {

@@ -319,7 +319,7 @@ type CloseSessionRequest struct {
 	// if the session ran no job, or if the job was skipped.
 	Outcome *Outcome `protobuf:"bytes,3,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	// The number of leases that the client believes it still holds. If the session has fewer, the
-	// response makes the job fail (N3), so a success is recorded as OUTCOME_KIND_LEASE_LOST.
+	// response makes the job fail (N3), and it is recorded as OUTCOME_KIND_LEASE_LOST unless it panicked.
 	HeldLeases    uint32 `protobuf:"varint,4,opt,name=held_leases,json=heldLeases,proto3" json:"held_leases,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -133,7 +133,7 @@ func (h *harness) acquire(c *client.Client, args string) (*heldLocks, error) {
 	started := make(chan *heldLocks)
 	ended := make(chan error, 1)
 	go func() {
-		_, err := f.withLocks(ctx, c, f.ttl, io.Discard, nil, func(held *heldLocks) error {
+		_, err := f.withLocks(ctx, c, f.ttl, io.Discard, noReport, func(held *heldLocks) error {
 			started <- held
 			<-h.t.Context().Done()
 			return nil
@@ -154,15 +154,15 @@ func (h *harness) run(f *lockFlags, command func(*heldLocks) guard.Result) error
 	h.t.Helper()
 	var held *heldLocks
 	var result guard.Result
-	outcome, err := f.withLocks(h.t.Context(), h.client, f.ttl, io.Discard, nil, func(locks *heldLocks) error {
+	outcome, err := f.withLocks(h.t.Context(), h.client, f.ttl, io.Discard, noReport, func(locks *heldLocks) error {
 		held = locks
 		result = command(held)
-		return held.conclude(&f.skip, result)
+		return held.conclude(result)
 	})
 	if !outcome.Started {
 		return err
 	}
-	return held.exit(result, err, outcome.CloseErr)
+	return held.exit(result, outcome, err)
 }
 
 func (h *harness) mustAcquire(args string) *heldLocks {
@@ -196,3 +196,5 @@ func (h *harness) revoke(lock string, force bool) {
 	_, err := admin.New(h.client).Revoke(h.t.Context(), lock, client.Token(h.lock(lock).Holders[0].Lease.Token), force)
 	check(h.t, err)
 }
+
+func noReport(error) client.Report { return client.Report{} }

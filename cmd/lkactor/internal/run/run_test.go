@@ -90,7 +90,7 @@ func TestJobToleratesOutage(t *testing.T) {
 func jobSurvives(ctx context.Context, c *client.Client, lock string, ttl time.Duration) (bool, error) {
 	r := lockFlags{locks: lockRequests{{name: lock}}, name: "job", ttl: ttl, conn: cli.Connection{Timeout: time.Minute}}
 	errStopped := errors.New("the guard would stop the job")
-	_, err := r.withLocks(ctx, c, ttl, io.Discard, nil, func(held *heldLocks) error {
+	_, err := r.withLocks(ctx, c, ttl, io.Discard, noReport, func(held *heldLocks) error {
 		l := held.group.Lease(lock)
 		for end := time.Now().Add(2 * ttl); time.Now().Before(end); {
 			untilSIGTERM := time.Until(l.Deadline()) - guard.StopTime(ttl)

@@ -11,14 +11,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/client/transport"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// This file limits and reports the wait of "lkactor run" and "acquire" for their locks, and
-// explains why a wait has failed.
+// This file limits and reports the wait of "lkactor run" and "acquire" for their locks.
 
 var (
 	errWaitOver       = fmt.Errorf("--wait has elapsed: %w", transport.ErrDeadline)
@@ -167,32 +165,6 @@ func blockers(resp *pb.AcquireResponse) string {
 		text.WriteString(newLine + cli.FormatMinHold(hold))
 	}
 	return text.String()
-}
-
-// acquireExit adds an exit code to the error of a job that has not started.
-// The caller handles interruption by a signal.
-func (f *lockFlags) acquireExit(err error) error {
-	failure, ok := errors.AsType[*client.AcquireError](err)
-	rejection, _ := errors.AsType[*pb.Error](err)
-	switch {
-	case errors.Is(err, errConnectTimeout):
-		return cli.ServiceError(err) // even if a lock was busy before
-	case errors.Is(err, errWaitOver) && (rejection.GetQuotaFull() || rejection.GetRetryAfter() != nil):
-		return cli.Exitf(cli.ExitUnavailable, "--wait has elapsed, because %w", rejection)
-	case ok && errors.Is(err, client.ErrReplaced):
-		return cli.Exitf(cli.ExitLocked, "%q: %w", failure.Lock, failure.Err)
-	case errors.Is(err, client.ErrRevoked):
-		return cli.Exitf(cli.ExitLost, "%w by an operator before the job began", err)
-	case ok && errors.Is(err, client.ErrAlreadyHeld):
-		request, _ := f.locks.find(failure.Lock)
-		return nestedError(request, isHeldShared(failure.Response))
-	case ok && errors.Is(err, client.ErrLocked) && f.queueIsFull(failure.Response):
-		return cli.Exitf(cli.ExitLocked, "%q is locked, and its queue has reached --max-queue %d%s",
-			failure.Lock, f.maxQueue, blockers(failure.Response))
-	case ok && errors.Is(err, client.ErrLocked):
-		return cli.Exitf(cli.ExitLocked, "%q is locked%s", failure.Lock, blockers(failure.Response))
-	}
-	return cli.ServiceError(err)
 }
 
 // queueIsFull reports whether the service refused the request because of --max-queue.

@@ -125,7 +125,7 @@ func TestLongWaitNamesTheBlockers(t *testing.T) {
 		}
 		var stderr strings.Builder
 		f := h.flags("--lock a --lock b --verbose")
-		_, err := f.withLocks(t.Context(), h.client, f.ttl, &stderr, nil, func(*heldLocks) error { return nil })
+		_, err := f.withLocks(t.Context(), h.client, f.ttl, &stderr, noReport, func(*heldLocks) error { return nil })
 		check(t, err)
 		wantEqual(t, "stderr", stderr.String(),
 			`lkactor: waiting for "a" at position 1, under a minimum hold by other@w1, token 1, ends in 1m0s
@@ -147,7 +147,7 @@ func TestWaitNamesALaterPause(t *testing.T) {
 		}
 		var stderr strings.Builder
 		f := h.flags("--semaphore pool=1 --verbose --wait 2m")
-		_, err := f.withLocks(t.Context(), h.client, f.ttl, &stderr, nil, func(*heldLocks) error { return nil })
+		_, err := f.withLocks(t.Context(), h.client, f.ttl, &stderr, noReport, func(*heldLocks) error { return nil })
 		wantExit(t, err, cli.ExitLocked, `^"pool" is locked\n  an admin has paused the pool$`)
 		wantEqual(t, "stderr", stderr.String(), `lkactor: waiting for "pool" at position 1, held by other@w1
 lkactor: waiting for "pool" at position 1, held by other@w1; an admin has set the pool's size to 1
