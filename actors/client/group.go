@@ -166,7 +166,11 @@ func (g *Group) Abandon(ctx context.Context) error {
 // be in name order. If leases includes part of a set, it must include every unreleased lease of
 // that set, because one cancel ends the whole set.
 func (s *Session) abandonAll(ctx context.Context, leases []*Lease) error {
-	s.settle(leases)
+	s.mu.Lock()
+	for _, l := range leases {
+		l.confirm(true) // no work has relied on it
+	}
+	s.mu.Unlock()
 	var cancelErr error
 	if req := s.cancelLastSet(leases); req != nil {
 		if err := s.sendRelease(ctx, req); err != nil {

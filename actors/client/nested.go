@@ -91,7 +91,7 @@ func enclosingMode(ctx context.Context, lock string) pb.Mode {
 
 // canJoin reports whether c can be granted beside a lease with the given mode.
 func (c Claim) canJoin(held pb.Mode) bool {
-	return c.shared && c.limit != 1 && held == pb.Mode_MODE_SHARED
+	return c.isShared() && c.limit != 1 && held == pb.Mode_MODE_SHARED
 }
 
 // checkNotNested returns an error that matches ErrAlreadyHeld if a would wait for one of the
@@ -165,7 +165,7 @@ func (c *Client) nestedError(id string, claim Claim, resp *pb.AcquireResponse) e
 // alreadyHeld returns the error for a request that would wait for its own caller, the holder.
 // upgrade says how to get an exclusive lease if the holder has a shared one.
 func alreadyHeld(holder, upgrade string, held pb.Mode, wanted Claim) error {
-	if held == pb.Mode_MODE_SHARED && !wanted.shared {
+	if held == pb.Mode_MODE_SHARED && !wanted.isShared() {
 		return fmt.Errorf("%w by %s, and a shared lease cannot be upgraded: %s", ErrAlreadyHeld, holder, upgrade)
 	}
 	if held == pb.Mode_MODE_SHARED && wanted.limit > 0 {

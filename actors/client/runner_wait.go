@@ -57,20 +57,15 @@ func (c *Client) backlogSpec(ctx context.Context, job *Job) backlog.Spec {
 	if needsQueue {
 		spec.Locks = nil
 	}
-	spec.Ordered = len(job.Locks) == 1 && len(spec.Locks) == 1 && !job.Locks[0].shared
+	spec.Ordered = len(job.Locks) == 1 && len(spec.Locks) == 1 && !job.Locks[0].isShared()
 	return spec
-}
-
-// beginTraced calls begin inside a span, which ends even if the function of [OnWait] panics.
-func (r *Runner) beginTraced(ctx context.Context) (_ *Group, err error) {
-	endSpan := traceWait(ctx, &r.job)
-	defer func() { endSpan(err) }()
-	return r.begin(ctx)
 }
 
 // begin returns a group with all the job's leases, starting over as often as necessary. The caller
 // must pass the group to perform.
-func (r *Runner) begin(ctx context.Context) (*Group, error) {
+func (r *Runner) begin(ctx context.Context) (_ *Group, err error) {
+	endSpan := traceWait(ctx, &r.job)
+	defer func() { endSpan(err) }()
 	waitCtx := ctx
 	if r.job.Wait != 0 {
 		var cancel context.CancelFunc
