@@ -75,19 +75,13 @@ func TestWorkReportsItsOutcome(t *testing.T) {
 	}
 }
 
-func TestWaitReportsItsOutcome(t *testing.T) {
+func TestDrainedJobReportsNoOutcome(t *testing.T) {
 	withSpy(t, func(t *testing.T, s *spy, c *client.Client) {
 		acquire(t, open(t, c, "holder"), "a")
-		canceledSoon := func() context.Context {
-			ctx, cancel := context.WithCancel(t.Context())
-			time.AfterFunc(time.Second, cancel)
-			return ctx
-		}
-		_, _ = s.client.Run(t.Context(), client.Job{Locks: claims("a", client.NoWait())}, noWork)
-		_, _ = s.client.Run(t.Context(), client.Job{Locks: claims("a"), WaitContext: canceledSoon()}, noWork)
-		_, _ = s.client.Run(t.Context(), client.Job{Locks: claims("a"), Wait: time.Second}, noWork)
-		_, _ = s.client.Run(canceledSoon(), client.Job{Locks: claims("a")}, noWork)
-		wantEqual(t, "outcomes", s.reported(), "UNSPECIFIED 0, UNSPECIFIED 0, FAILED 0, CANCELED 0")
+		drain, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(time.Second, cancel)
+		_, _ = s.client.Run(t.Context(), client.Job{Locks: claims("a"), WaitContext: drain}, noWork)
+		wantEqual(t, "outcomes", s.reported(), "UNSPECIFIED 0")
 	})
 }
 

@@ -1,9 +1,9 @@
-"""How each outcome of a job reaches its caller and the service."""
+"""The outcomes that are particular to Python. TestEndings in cmd/lkactor/e2e has those of all clients."""
 
 import asyncio
 import pickle
 import sys
-from contextlib import contextmanager, nullcontext, suppress
+from contextlib import contextmanager, suppress
 
 import pytest
 from simulation import NEVER, Flag, Late, Reject, simulated, status
@@ -11,49 +11,9 @@ from simulation import NEVER, Flag, Late, Reject, simulated, status
 import lkactor
 
 
-def fail(sim, session):
-    raise ZeroDivisionError
-
-
 def outlive_lease(sim, session):
     sim.down.add("a")
     sim.run(20)
-
-
-def acquire_more(sim, session):
-    sim.always["Acquire"] = status("DEADLOCK")
-    with session.lock("b"):
-        pass
-
-
-def succeed(sim, session):
-    pass
-
-
-# The responses of the service, the timeout, the work if it should start, and the exception.
-OUTCOMES = {
-    "ran": ({}, None, succeed, None),
-    "failed": ({}, None, fail, ZeroDivisionError),
-    "skipped": ({"Acquire": status("DONE")}, None, None, lkactor.AlreadyDoneError),
-    "replaced": ({"Acquire": status("REPLACED", latest="2")}, None, None, lkactor.ReplacedError),
-    "locked": ({"Acquire": status("LOCKED")}, 0, None, lkactor.LockedError),
-    "wait elapsed": ({"Acquire": status("QUEUED")}, 5, None, lkactor.LockedError),
-    "wait elapsed in deadlocks": ({"Acquire": Late(0.3, status("DEADLOCK"))}, 5, None, lkactor.LockedError),
-    "canceled while waiting": ({"Acquire": status("QUEUED")}, None, None, KeyboardInterrupt),
-    "lost": ({}, None, outlive_lease, lkactor.LeaseLostError),
-    "not recorded": ({"MarkDone": Reject("STALE_TOKEN")}, None, succeed, lkactor.NotRecordedError),
-    "interrupted victim": ({}, None, acquire_more, lkactor.DeadlockError),
-}
-
-REPORTED = dict.fromkeys(OUTCOMES, "FAILED") | {
-    "ran": "SUCCEEDED",
-    "skipped": "",
-    "replaced": "",
-    "locked": "",
-    "canceled while waiting": "CANCELED",
-    "lost": "LEASE_LOST",
-    "interrupted victim": "LEASE_LOST",
-}
 
 
 def reported(sim):
@@ -61,32 +21,25 @@ def reported(sim):
     return [body.get("outcome", {}).get("kind", "").removeprefix("OUTCOME_KIND_") for body in bodies]
 
 
-@pytest.mark.parametrize("responses, timeout, work, error", OUTCOMES.values(), ids=OUTCOMES)
-def test_outcome(sim, monkeypatch, request, responses, timeout, work, error):
-    block = Flag.block
-
-    def interrupt(flag, seconds):
-        monkeypatch.setattr(Flag, "block", block)
-        raise KeyboardInterrupt
-
-    sim.always.update(responses)
-    if responses.get("Acquire") == status("QUEUED"):
-        sim.busy.add("a")
-    if error is KeyboardInterrupt:
-        sim.after(2, lambda: monkeypatch.setattr(Flag, "block", interrupt))
-    latest = None if timeout == 0 else 1
-    started = False
-    with pytest.raises(error) if error else nullcontext() as raised:
-        with sim.client().session() as session, session.lock("a", timeout=timeout, latest=latest, once="v"):
-            started = True
-            work(sim, session)
-    assert started == (work is not None)
-    sim.down.clear()
+def test_wait_that_elapses_in_deadlocks_is_a_conflict(sim):
+    sim.always["Acquire"] = Late(0.3, status("DEADLOCK"))
+    with pytest.raises(lkactor.LockedError), session_lock(sim.client(), "a", timeout=5, latest=1, once="v"):
+        pytest.fail("the work began")
     sim.run(5)
-    assert reported(sim)[-1:] == [REPORTED[request.node.callspec.id]]
-    assert bool(sim.bodies("MarkDone")) == (work is succeed)
-    if error:
-        assert isinstance(raised.value, lkactor.LockedError) == (error is lkactor.LockedError)
+    assert reported(sim)[-1:] == ["FAILED"]
+    assert not sim.bodies("MarkDone")
+
+
+def test_interrupted_victim_has_lost_its_lease(sim):
+    with pytest.raises(lkactor.DeadlockError) as raised, sim.client().session() as session:
+        with session.lock("a", latest=1, once="v"):
+            sim.always["Acquire"] = status("DEADLOCK")
+            with session.lock("b"):
+                pass
+    assert not isinstance(raised.value, lkactor.LockedError)
+    sim.run(5)
+    assert reported(sim)[-1:] == ["LEASE_LOST"]
+    assert not sim.bodies("MarkDone")
 
 
 @pytest.mark.parametrize("locks", [["a"], ["a", "b"]])
@@ -213,26 +166,10 @@ def test_exit_from_a_signal_handler_during_a_wait(sim, monkeypatch, waits_for, c
 
 
 @pytest.mark.parametrize("block", [plain_lock, session_lock])
-@pytest.mark.parametrize("error", [lkactor.LeaseLostError, ZeroDivisionError, KeyboardInterrupt])
-def test_forced_revocation_is_reported_however_the_work_ends(sim, block, error):
-    with pytest.raises(error), block(sim.client(), "a", once="v"):
-        sim.leases.clear()
-        if error is not lkactor.LeaseLostError:
-            raise error
-    assert reported(sim) == ["LEASE_LOST"]
-
-
-@pytest.mark.parametrize("block", [plain_lock, session_lock])
 def test_forced_revocation_just_before_the_record_is_a_loss(sim, block):
     sim.script["MarkDone"] = [Late(1, Reject("STALE_TOKEN"))]
     with pytest.raises(lkactor.LeaseLostError), block(sim.client(), "a", once="v"):
         sim.after(0.5, sim.leases.clear)
-    assert reported(sim) == ["LEASE_LOST"]
-
-
-def test_session_reports_a_loss_that_only_a_release_reveals(sim):
-    with pytest.raises(lkactor.LeaseLostError), session_lock(sim.client(), "a"):
-        sim.leases.clear()
     assert reported(sim) == ["LEASE_LOST"]
 
 
