@@ -80,8 +80,20 @@ func TestDrainedJobReportsNoOutcome(t *testing.T) {
 		acquire(t, open(t, c, "holder"), "a")
 		drain, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(time.Second, cancel)
-		_, _ = s.client.Run(t.Context(), client.Job{Locks: claims("a"), WaitContext: drain}, noWork)
+		result, _ := s.client.Run(t.Context(), client.Job{Locks: claims("a"), WaitContext: drain}, noWork)
+		wantEqual(t, "result", result.Outcome, client.Drained)
 		wantEqual(t, "outcomes", s.reported(), "UNSPECIFIED 0")
+	})
+}
+
+func TestJobThatWouldWaitForItselfIsRejected(t *testing.T) {
+	withSpy(t, func(t *testing.T, s *spy, _ *client.Client) {
+		check(t, run(t.Context(), s.client, claims("a"), func(ctx context.Context, _ *client.Group) error {
+			result, _ := s.client.Run(ctx, client.Job{Locks: claims("a")}, noWork)
+			wantEqual(t, "result", result.Outcome, client.Rejected)
+			wantEqual(t, "outcomes", s.reported(), "FAILED 0")
+			return nil
+		}))
 	})
 }
 
