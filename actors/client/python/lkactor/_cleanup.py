@@ -10,10 +10,10 @@ from collections.abc import Collection
 
 from . import _request
 from ._clock import Flag, Waiter, now
-from ._dispatcher import MAX_BACKOFF
 from ._lease import LOOP_CLOSED, RELEASED
 from ._log import log
 from ._loop import start, wait_in_background
+from ._members import MAX_BACKOFF
 from ._request import Request, stop_leases
 from ._session_state import SessionState
 

@@ -6,10 +6,11 @@ The poll of a waiting job extends the session too, so it can take the place of a
 import math
 
 from . import errors
+from ._batch import Call
 from ._clock import now
-from ._dispatcher import MAX_BACKOFF, Call
 from ._keepalive_record import KeepAliveRecord
 from ._loop import start
+from ._members import MAX_BACKOFF
 from ._session_state import SessionState
 
 MAX_KEEPALIVE_INTERVAL = 5.0

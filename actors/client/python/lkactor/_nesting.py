@@ -9,8 +9,8 @@ A parent is an enclosing "lkactor run" or "lkactor acquire".
 import re
 
 from . import _request, errors
+from ._batch import Call
 from ._clock import Waiter
-from ._dispatcher import Call
 from ._lock import Lock
 from ._request import Request
 from ._tasks import enclosing_sessions, parent_sessions

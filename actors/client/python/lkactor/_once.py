@@ -2,8 +2,8 @@
 
 from collections.abc import Awaitable, Callable
 
+from ._batch import Call
 from ._clock import MAX_WAIT, Flag, Waiter, now
-from ._dispatcher import Call
 from ._lease import Lease
 from ._loop import wait_in_background
 from ._transport import Transport

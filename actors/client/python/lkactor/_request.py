@@ -8,7 +8,7 @@ The background thread, which is never interrupted, then cancels the request or r
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from ._dispatcher import Call
+from ._batch import Call
 from ._lease import REVOKED_BY_FORCE, Cause, Lease, Loss
 from ._lock import Lock
 from ._once import Record

@@ -14,8 +14,8 @@ from contextlib import nullcontext
 from dataclasses import replace
 
 from . import _request, errors
+from ._batch import Call, Result
 from ._clock import Flag, Waiter, now, wait_in_asyncio
-from ._dispatcher import Call, Result
 from ._keepalive_record import KeepAliveRecord
 from ._lease import CLOSED, RELEASED, REVOKED_BY_FORCE, SESSION_GONE, Cause, Lease, Loss, leases_by_token
 from ._lock import Lock

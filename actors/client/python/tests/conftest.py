@@ -119,7 +119,7 @@ def patient_cleanup(monkeypatch):
 @pytest.fixture
 def in_order(monkeypatch):
     """Make clients try their servers in the order of the list."""
-    monkeypatch.setattr("lkactor._dispatcher.RANDOM.shuffle", lambda endpoints: None)
+    monkeypatch.setattr("lkactor._members.RANDOM.shuffle", lambda endpoints: None)
 
 
 @pytest.fixture

@@ -128,9 +128,10 @@ class Simulation:
         monkeypatch.setattr(simulated._log, "spawn", lambda write: write())
         monkeypatch.setattr(simulated._resolve, "spawn", self._look_up)
         monkeypatch.setattr(simulated._resolve, "_socket", self._resolver)
-        monkeypatch.setattr(simulated._dispatcher, "RANDOM", random)
-        monkeypatch.setattr(simulated._quota, "RANDOM", random)
-        monkeypatch.setattr(simulated._dispatcher, "Connection", lambda endpoint: Connection(endpoint, self))
+        for module in simulated._dispatcher, simulated._members, simulated._quota:
+            monkeypatch.setattr(module, "RANDOM", random)
+        for module in simulated._dispatcher, simulated._connections:
+            monkeypatch.setattr(module, "Connection", lambda endpoint: Connection(endpoint, self))
 
     def client(self, members="a", **options):
         client = simulated.Client(",".join(f"localhost:{ord(member)}" for member in members), **options)
@@ -139,7 +140,7 @@ class Simulation:
 
     def submit(self, client, method, poll=0, **body):
         """Start a call without waiting for it."""
-        call = simulated._dispatcher.Call(method, body, poll)
+        call = simulated._batch.Call(method, body, poll)
         client._transport._submit(call)
         return call
 

@@ -583,7 +583,7 @@ def test_poll_is_sent_as_soon_as_the_previous_one_is_parked(sim):
 
 
 def test_full_batches_of_polls_get_connections_of_their_own(sim, monkeypatch):
-    monkeypatch.setattr("simulated._dispatcher.MAX_BATCH_CALLS", 2)
+    monkeypatch.setattr("simulated._batch.MAX_BATCH_CALLS", 2)
     client = sim.client()
     for session in range(21):
         poll(sim, client, session)

@@ -58,11 +58,12 @@ def test_slow_cluster_gets_no_duplicates(relays):
 
 
 def test_frozen_first_server_delays_a_call_briefly(relays, monkeypatch):
-    monkeypatch.setattr("lkactor._dispatcher.ATTEMPT_TIMEOUT", LONG_TTL)
+    monkeypatch.setattr("lkactor._batch.ATTEMPT_TIMEOUT", LONG_TTL)
     relays[0].dead = 100
     # The client's clock advances by exactly one second.
     clock = [lkactor._clock.now()]
-    monkeypatch.setattr("lkactor._dispatcher.now", lambda: clock[0])
+    for module in "_batch", "_connections", "_dispatcher", "_members":
+        monkeypatch.setattr(f"lkactor.{module}.now", lambda: clock[0])
     read = background(connect(relays, ttl=LONG_TTL).read, "a", "k")
     eventually(lambda: relays[0].count("POST"))
     clock[0] += 1
@@ -83,7 +84,7 @@ def test_keepalives_continue_during_a_search(proxy, fast_keepalives):
 
 
 def test_dead_connections_are_replaced(relay, fast_keepalives, monkeypatch):
-    monkeypatch.setattr("lkactor._dispatcher.ATTEMPT_TIMEOUT", LONG_TTL)
+    monkeypatch.setattr("lkactor._batch.ATTEMPT_TIMEOUT", LONG_TTL)
     client = lkactor.Client(relay.address, ttl=LONG_TTL)
     relay.delay = 0.05
     for job in [background(token, client, "a") for _ in range(10)]:

@@ -119,7 +119,7 @@ def test_greenlets_share_threads_and_connections(server):
 def test_waiters_survive_a_leader_change(cluster, monkeypatch, failure):
     leader, follower, _ = cluster
     monkeypatch.setenv("LKACTOR_SERVER", ",".join(member.address for member in cluster))
-    in_order = "import lkactor; lkactor._dispatcher.RANDOM.shuffle = lambda endpoints: None"
+    in_order = "import lkactor; lkactor._members.RANDOM.shuffle = lambda endpoints: None"
     with ExitStack() as stack:
         with lkactor.Client(follower.address, ttl=LONG_TTL).lock("a"):
             job = stack.enter_context(Measured(f"tasks(['a'] * {WAITERS})", in_order))
