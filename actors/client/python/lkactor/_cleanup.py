@@ -30,14 +30,10 @@ class Cleaner:
 
     def __init__(self, state: SessionState) -> None:
         self._state = state
-        self._in_progress = 0
+        self._in_progress: set[Request] = set()
 
-    def start_due(self) -> float:
-        """Start the cleanups that are due, and return when to check again."""
-        return self._state.inspect(self._inspect)
-
-    def _inspect(self, request: Request) -> float:
-        """Start the request's cleanup if it is due. This runs under the session's mutex."""
+    def inspect(self, request: Request) -> float:
+        """Start a cleanup if it is due, and return when to check again. Pass this to SessionState.inspect."""
         if request.caller.is_stranded():
             stop_leases([request], LOOP_CLOSED)
             request.done = True
@@ -52,9 +48,8 @@ class Cleaner:
                 request.done = True
             else:
                 wake_at = lease._deadline
-        if request.done and not request.cleaning and self._in_progress < MAX_CLEANUPS:
-            request.cleaning = True
-            self._in_progress += 1
+        if request.done and request not in self._in_progress and len(self._in_progress) < MAX_CLEANUPS:
+            self._in_progress.add(request)
             start(self._clean_up, request)
         return wake_at
 
@@ -78,7 +73,7 @@ class Cleaner:
                     log(logging.WARNING, "%s", text, exception=e)
                     logged = True
                 await wait_in_background(Flag(), now() + min(self._state.ttl / 8, MAX_BACKOFF))
-        self._in_progress -= 1
+        self._in_progress.remove(request)
         self._state.forget(request)
 
 

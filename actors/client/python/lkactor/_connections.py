@@ -31,7 +31,7 @@ class Connections:
                 continue
             if connection.endpoint is endpoint and connection.used >= since:
                 self._idle.remove(connection)
-                if connection.is_usable():
+                if connection.tcp.is_usable():
                     return connection
                 connection.close()
 

@@ -116,9 +116,7 @@ def decorate(
         block = new_block(name, *args, **kwargs)
         with _skipping_done_work(), block as leases, _exposing(leases):
             result = _finished(function, function(*args, **kwargs))
-            if has_once:
-                _check_not_pending(function, result)
-            return result
+            return _not_pending(function, result) if has_once else result
 
     @wraps(function)
     async def call_async(*args: Any, **kwargs: Any) -> Any:
@@ -127,9 +125,7 @@ def decorate(
             async with block as leases:
                 with _exposing(leases):
                     result = _awaited(function, await function(*args, **kwargs))
-                if has_once:
-                    _check_not_pending(function, result)
-                return result
+                return _not_pending(function, result) if has_once else result
 
     return call_async if inspect.iscoroutinefunction(function) else call
 
@@ -219,18 +215,18 @@ def _finished(function: object, result: R) -> R:
     return result
 
 
-def _check_not_pending(function: object, result: Any) -> None:
-    """Raise TypeError if result is a task or future that has not finished its work, and cancel it."""
+def _not_pending(function: object, result: Any) -> Any:
+    """Return result, unless it is an unfinished task or future, which is canceled."""
     # Importing asyncio is slow, and without it there are no tasks.
     futures = Future, getattr(sys.modules.get("asyncio"), "Future", Future)
-    if not issubclass(type(result), futures):  # isinstance could run the result's code
-        return
-    if result.cancelled() or not result.done():
+    is_future = issubclass(type(result), futures)  # isinstance could run the result's code
+    if is_future and (result.cancelled() or not result.done()):
         result.cancel()
         raise TypeError(
             f"{getattr(function, '__qualname__', function)} returns an unfinished task or future, so once cannot "
             "record a success; wait for its result inside the function, as with 'return await'"
         )
+    return result
 
 
 def _runs_later(function: object) -> TypeError:

@@ -19,6 +19,7 @@ _members explains failover.
 import logging
 import math
 import os
+import weakref
 
 from . import errors
 from ._batch import ATTEMPT_TIMEOUT, Attempt, Call, Lane, Result, first_batch
@@ -53,11 +54,19 @@ FINAL_ERRORS = {
 NO_EFFECT = ("NOT_LOGGED", "TRANSIENT", "UNAUTHENTICATED")  # so even a write can be retried
 PROBE = [("ListEvents", b"{}")]  # succeeds only if the member can reach a leader
 
+# A forked child must not finalize its parent's sockets. A daemon closes all descriptors, and may
+# have reused their numbers.
+_dispatchers: "weakref.WeakSet[Dispatcher]" = weakref.WeakSet()
+_inherited: list["Dispatcher"] = []
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=lambda: _inherited.extend(_dispatchers))
+
 
 class Dispatcher:
     """The lanes and connections of one client in one process."""
 
     def __init__(self, endpoints: list[Endpoint], credentials: Credentials, ttl: float) -> None:
+        _dispatchers.add(self)
         self.pid = os.getpid()
         self._credentials = credentials
         self._attempts: list[Attempt] = []
@@ -299,7 +308,7 @@ class Dispatcher:
 
     def _abort(self, attempt: Attempt) -> None:
         attempt.connection.close()
-        text = attempt.connection.dns_problem() or attempt.endpoint.describe_silence()
+        text = attempt.connection.tcp.dns_problem() or attempt.endpoint.describe_silence()
         self._end(attempt, Failure("OUTCOME_UNKNOWN", text))
 
     def _end(self, attempt: Attempt, failure: Failure | None) -> None:

@@ -10,7 +10,7 @@ from contextlib import suppress
 from ._clock import now
 from ._proxy import Proxy, proxy_for
 from ._resolve import Host
-from ._stream import TCP, TLS, Stream
+from ._stream import TCP, TLS
 
 MAX_HEAD_BYTES = 64 << 10  # of a response's status line and headers
 USER_AGENT = "lkactor-python"  # web application firewalls commonly reject a request without one
@@ -54,21 +54,14 @@ class Connection:
         self.posted = 0.0  # when the last request began, after any dial
         self.used = 0.0  # when the last response ended
         self.failing_since = math.inf  # of the current series of error responses
-        self._tcp = TCP(endpoint.first_hop, endpoint.server)
-        self._stream: Stream = self._tcp
+        self.tcp = TCP(endpoint.first_hop, endpoint.server)
+        self._stream: TCP | TLS = self.tcp
         self._dialed = False
         self._buffer = bytearray()
 
     def close(self) -> None:
         self.closed = True
-        self._tcp.close()
-
-    def is_usable(self) -> bool:
-        """Report whether an idle connection is still open at the other end."""
-        return self._tcp.is_usable()
-
-    def dns_problem(self) -> str:
-        return self._tcp.dns_problem()
+        self.tcp.close()
 
     async def dial(self, tls: ssl.SSLContext | None) -> None:
         """Connect to the endpoint, unless the connection is open."""
@@ -76,7 +69,7 @@ class Connection:
             return
         proxy = self.endpoint.proxy
         try:
-            await self._tcp.dial()
+            await self.tcp.dial()
             if proxy:
                 await self._open_tunnel(proxy, tls)
         except OSError as e:
@@ -91,7 +84,7 @@ class Connection:
         if proxy.scheme == "https":
             assert tls  # only loopback addresses go without TLS, and they have no proxy
             await self._start_tls(tls, proxy.host)
-        status, _ = await self._request(f"CONNECT {self.endpoint.address}", proxy.headers(), b"")
+        status, _ = await self._request(f"CONNECT {self.endpoint.address}", proxy.headers, b"")
         if status == 407:
             raise OSError("HTTP 407; check the user and password in HTTPS_PROXY")
         if status != 200:

@@ -25,19 +25,19 @@ class KeepAliveSender:
     """
 
     def __init__(self, state: SessionState) -> None:
-        self.record = KeepAliveRecord(state.ttl, now(), state.transport.problem)
+        self.record = KeepAliveRecord(state.ttl, now(), state.transport.dispatcher.members.problem)
         self._state = state
         self._poll: Call | None = None  # the latest poll that can replace keepalives
 
     def start(self, opened: float) -> None:
         """Begin to send keepalives. opened is when the successful OpenSession was sent."""
-        self.record = KeepAliveRecord(self._state.ttl, opened, self._state.transport.problem)
+        self.record = KeepAliveRecord(self._state.ttl, opened, self._state.transport.dispatcher.members.problem)
         start(self._run, opened)
 
     def offer_poll(self, poll: Call) -> None:
         """Let a poll replace keepalives if that is safe, to leave their capacity to the holders."""
         # Only keepalives reveal a revoked lease, or a grant that was lost early in a long poll.
-        if self._state.has_one_request() and poll.poll <= MAX_KEEPALIVE_INTERVAL:
+        if len(self._state.requests()) == 1 and poll.poll <= MAX_KEEPALIVE_INTERVAL:
             self._poll = poll
 
     async def _run(self, opened: float) -> None:

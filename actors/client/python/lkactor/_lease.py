@@ -14,7 +14,7 @@ import threading
 from collections.abc import Callable
 from typing import NamedTuple, NoReturn
 
-from ._clock import Flag, Waiter, now, run, wait_blocking, wall_clock_offset
+from ._clock import Flag, now, run, wait_blocking, wall_clock_offset
 from ._keepalive_record import KeepAliveRecord
 from ._log import log
 from ._wire import Message, parse_duration
@@ -86,7 +86,7 @@ class Lease:
         self._wall_deadline = self._deadline + wall_clock_offset()
         self._overslept = False  # only the wall clock had reached the deadline when the work ended
         self._warned: set[Cause] = set()  # shared by the leases of a set, which may be thousands
-        # None for Client.lock, which releases only when its block ends
+        # None for Client.lock and for once, which release only when the block ends
         self._release: Callable[[], None] | None = None
 
     def __repr__(self) -> str:
@@ -118,8 +118,8 @@ class Lease:
         """
         if self._release is None:
             raise RuntimeError(
-                f"lock {self.lock!r} is released when its block ends; "
-                "to release it sooner, use lock_all, Session.lock or Client.acquire"
+                f"lock {self.lock!r} is held until its block ends; "
+                "to release it sooner, use lock_all, Session.lock or Client.acquire, without once"
             )
         self._release()
 
@@ -142,10 +142,6 @@ class Lease:
             text = f"the lease expired: {self._keepalives.describe_gap()}"
             self._lose(Loss(Cause.EXPIRED, text, self._keepalives.unexpected))
         return self._known_loss
-
-    def _is_released(self) -> bool:
-        """Report whether the application has released the lease before it was lost."""
-        return self._known_loss is RELEASED
 
     def _is_late(self) -> bool:
         """Report whether the lease's time is up, although no loss has been recorded."""
@@ -202,14 +198,10 @@ class Lease:
         if state.get("revoked"):
             self._stop(REVOKED)
 
-    async def _wait_for_loss(self, wait: Waiter, deadline: float) -> None:
-        while not self._loss() and now() < deadline:
-            await wait(self._stopped, min(deadline, self._deadline - self._margin))
-
 
 def unreleased(leases: list[Lease]) -> list[Lease]:
     """Return the leases on which a block still depends, including those that it has lost."""
-    return [lease for lease in leases if not lease._is_released()]
+    return [lease for lease in leases if lease._known_loss is not RELEASED]
 
 
 def leases_by_token(response: Message) -> dict[tuple[str, int], Message]:
@@ -245,5 +237,7 @@ class _LostEvent(threading.Event):
 
     def wait(self, timeout: float | None = None) -> bool:
         deadline = math.inf if timeout is None else now() + timeout
-        run(self._lease._wait_for_loss(wait_blocking, deadline))
+        lease = self._lease
+        while not self.is_set() and now() < deadline:
+            run(wait_blocking(lease._stopped, min(deadline, lease._deadline - lease._margin)))
         return self.is_set()

@@ -167,9 +167,11 @@ def wait_in_background(flag: Flag, deadline: float) -> Generator[tuple[Flag, flo
     yield flag, deadline
 
 
-def watch(fd: int, write: bool, ready: Flag) -> None:
-    """Set ready once a socket can be read or written. Call unwatch before closing the socket."""
+def watch(fd: int, write: bool) -> Flag:
+    """Return a flag that is set once a socket is ready. Call unwatch before closing the socket."""
+    ready = Flag()
     _loop.get().sockets[fd] = (write, ready.set)
+    return ready
 
 
 def unwatch(fd: int) -> None:

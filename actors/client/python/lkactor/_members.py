@@ -96,7 +96,7 @@ class Members:
     def _problem_at(self, endpoint: Endpoint) -> str:
         """Return what is wrong with an endpoint, or "" if nothing is known."""
         attempts = [a for a in self._attempts.copy() if a.endpoint is endpoint]
-        problems = [a.connection.dns_problem() for a in attempts]
+        problems = [a.connection.tcp.dns_problem() for a in attempts]
         problems.append(self.errors.get(endpoint, ""))
         if not endpoint.first_hop.addresses:
             problems.append(endpoint.first_hop.problem())

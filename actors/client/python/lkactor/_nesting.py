@@ -13,6 +13,7 @@ from ._batch import Call
 from ._clock import Waiter
 from ._lock import Lock
 from ._request import Request
+from ._status import with_size
 from ._tasks import enclosing_sessions, parent_sessions
 from ._transport import Transport
 from ._wire import Message
@@ -23,23 +24,29 @@ MAX_PARENTS = 8
 MAX_METADATA_ENTRIES = 32
 MAX_METADATA_BYTES = 4096
 
-NO_UPGRADE = "a shared lease cannot be upgraded"
-UPGRADE_ADVICE = f"{NO_UPGRADE}: release it, acquire the lock exclusively, and read again"
-POOL_ADVICE = (
-    "waiting for a second slot could deadlock: release the first slot, or give the nested work a pool of its own"
-)
+UPGRADE = "release it, acquire the lock exclusively, and read again"
 
 
 class NestingCheck:
-    """The checks for one request. Each returns an explanation, or "" if it finds nothing."""
+    """The checks for one request, which raise AlreadyHeldError if the caller would wait for itself."""
 
     def __init__(self, transport: Transport, wait: Waiter, request: Request) -> None:
         self._transport = transport
         self._wait = wait
         self._request = request
 
+    async def check_all(self, queued: Message, deadline: float) -> None:
+        await self.check_holders(queued, deadline)
+        await self._check_set(deadline)
+        await self._check_tasks(deadline)
+
+    async def check_holders(self, queued: Message, deadline: float) -> None:
+        nesting = await self.find_holder(queued, deadline)
+        if nesting:
+            raise errors.AlreadyHeldError(with_size(nesting, queued))
+
     async def find_holder(self, response: Message, deadline: float) -> str:
-        """Look for a holder of the response's lock that is waiting for the caller."""
+        """Describe a holder of the response's lock that is waiting for the caller, or return ""."""
         request = self._request
         lock = request.lock_of(response)
         held_shared = any(holder["lease"].get("mode") == "MODE_SHARED" for holder in response.get("holders", []))
@@ -52,14 +59,14 @@ class NestingCheck:
                 return _held_by_parent(lock, held_shared)
         return ""
 
-    async def find_conflict_in_set(self, deadline: float) -> str:
+    async def _check_set(self, deadline: float) -> None:
         """Look for another lock of a set that the caller holds in a conflicting mode.
 
         Otherwise the job could wait for hours before it reaches the lock that it can never have.
         """
         request = self._request
         if len(request.locks) == 1:
-            return ""
+            return
         blocks = {
             held.session_id
             for held in _request.in_use.copy()
@@ -73,20 +80,18 @@ class NestingCheck:
                 # Two shared leases can coexist, unless the semaphore has only one slot.
                 if lock and not (held_shared and lock.shared and lock.limit != 1):
                     explain = _held_by_block if session_id in blocks else _held_by_parent
-                    return explain(lock, held_shared)
-        return ""
+                    raise errors.AlreadyHeldError(explain(lock, held_shared))
 
-    async def find_blocked_task(self, deadline: float) -> str:
+    async def _check_tasks(self, deadline: float) -> None:
         """Look for a task that is ahead in a queue, and whose event loop the caller blocks."""
         request = self._request
         if request.caller.suspends:
-            return ""
+            return
         for other in _request.acquiring.copy():
             ahead = other.caller.suspends and not other.locks.keys().isdisjoint(request.locks)
             blocked = ahead and request.caller.blocks(other.caller)
             if blocked and await self._get_session(other.session_id, deadline):
-                return blocked_task(request, other)
-        return ""
+                raise errors.AlreadyHeldError(blocked_task(request, other))
 
     async def _holds(self, session_id: str, lock: str, response: Message, deadline: float) -> bool:
         """Report whether a session holds the lock that a QUEUED or LOCKED response describes."""
@@ -130,19 +135,24 @@ def blocked_task(request: Request, other: Request) -> str:
     )
 
 
-def _held_by_block(lock: Lock, held_shared: bool) -> str:
-    advice = "locks are not reentrant (use Client.acquire for a lock that is released elsewhere)"
+def advice(lock: Lock, held_shared: bool, upgrade: str = UPGRADE, reentry: str = "") -> str:
+    """Say why a holder cannot acquire its lock again. upgrade and reentry say what to do instead."""
     if held_shared and not lock.shared:
-        advice = f"{UPGRADE_ADVICE}, all in one client.session() and with session.lock"
-    elif held_shared and lock.limit:
-        advice = POOL_ADVICE
-    return f"lock {lock.name!r} is already held by an enclosing block of this thread or task, and {advice}"
+        return f"a shared lease cannot be upgraded: {upgrade}"
+    if held_shared and lock.limit:
+        return (
+            "waiting for a second slot could deadlock: "
+            "release the first slot, or give the nested work a pool of its own"
+        )
+    return f"locks are not reentrant{reentry}"
+
+
+def _held_by_block(lock: Lock, held_shared: bool) -> str:
+    upgrade = f"{UPGRADE}, all in one client.session() and with session.lock"
+    text = advice(lock, held_shared, upgrade, " (use Client.acquire for a lock that is released elsewhere)")
+    return f"lock {lock.name!r} is already held by an enclosing block of this thread or task, and {text}"
 
 
 def _held_by_parent(lock: Lock, held_shared: bool) -> str:
-    advice = "locks are not reentrant"
-    if held_shared and not lock.shared:
-        advice = f"{NO_UPGRADE}: give the parent --lock {lock.name!r}"
-    elif held_shared and lock.limit:
-        advice = POOL_ADVICE
-    return f"lock {lock.name!r} is already held by a parent 'lkactor run' or 'lkactor acquire', and {advice}"
+    text = advice(lock, held_shared, f"give the parent --lock {lock.name!r}")
+    return f"lock {lock.name!r} is already held by a parent 'lkactor run' or 'lkactor acquire', and {text}"

@@ -11,7 +11,7 @@ import os
 import re
 from urllib.parse import unquote_to_bytes, urlsplit
 
-from ._resolve import IP, Host, parse_ip
+from ._resolve import Host, parse_ip
 
 DEFAULT_PORTS = {"http": 80, "https": 443}
 
@@ -33,15 +33,10 @@ class Proxy:
             ) from None
         self.scheme = parts.scheme
         self.address = parts.netloc.rpartition("@")[2]
-        self._login: tuple[bytes, bytes] | None = None
+        self.headers: dict[str, str] = {}  # for CONNECT
         if parts.username is not None:
-            self._login = unquote_to_bytes(parts.username), unquote_to_bytes(parts.password or "")
-
-    def headers(self) -> dict[str, str]:
-        """Return the credentials for a CONNECT request."""
-        if not self._login:
-            return {}
-        return {"Proxy-Authorization": "Basic " + base64.b64encode(b":".join(self._login)).decode()}
+            login = unquote_to_bytes(f"{parts.username}:{parts.password or ''}")
+            self.headers["Proxy-Authorization"] = "Basic " + base64.b64encode(login).decode()
 
 
 def proxy_for(host: Host) -> Proxy | None:
@@ -66,7 +61,10 @@ def _matches(entry: str, host: Host) -> bool:
     if entry == "*":
         return True
     if "/" in entry:
-        return host.ip is not None and _is_in_network(host.ip, entry)
+        try:
+            return host.ip is not None and host.ip in ipaddress.ip_network(entry, strict=False)
+        except ValueError:
+            return False
     name = entry
     with_port = re.fullmatch(r"(\[.*\]|[^:]*):([^:]*)", entry)
     if with_port:
@@ -78,10 +76,3 @@ def _matches(entry: str, host: Host) -> bool:
     if name.startswith((".", "*.")):  # only subdomains
         return host.name.lower().endswith(name.removeprefix("*"))
     return bool(name) and f".{host.name.lower()}".endswith(f".{name}")
-
-
-def _is_in_network(ip: IP, network: str) -> bool:
-    try:
-        return ip in ipaddress.ip_network(network, strict=False)
-    except ValueError:
-        return False

@@ -33,8 +33,7 @@ class Request:
     unconfirmed: bool = False  # it has started, and the service has yet to say if the lease lasted
     succeeded: bool = False  # its block has ended normally, and needs that confirmation
     done: bool = False  # the request must be canceled, or its lease released
-    cleaning: bool = False  # the background thread is canceling or releasing it
-    releasing: bool = False  # that call may have reached the service
+    releasing: bool = False  # its cancellation or release may have reached the service
     poll: Call | None = None  # the latest call that waits for the grant
     record: Record | None = None  # with once, the lease is held until this has ended
 

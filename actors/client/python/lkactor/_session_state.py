@@ -18,11 +18,10 @@ from ._batch import Call, Result
 from ._clock import Flag, Waiter, now, wait_in_asyncio
 from ._keepalive_record import KeepAliveRecord
 from ._lease import CLOSED, RELEASED, REVOKED_BY_FORCE, SESSION_GONE, Cause, Lease, Loss, leases_by_token
-from ._lock import Lock
 from ._log import log
 from ._loop import in_background, wait_in_background
 from ._native import new_mutex
-from ._nesting import POOL_ADVICE, UPGRADE_ADVICE, blocked_task
+from ._nesting import advice, blocked_task
 from ._request import Request, stop_leases
 from ._status import acquire_error
 from ._tasks import Caller
@@ -103,7 +102,9 @@ class SessionState:
             if self.stopping:
                 raise errors.SessionEndedError(f"session {self.id} is closing")
             if status == "ACQUIRE_STATUS_ALREADY_HELD":
-                raise self._already_held(lock)
+                shared = any(r.lease and r.lock == lock.name and r.lease.shared for r in self._requests)
+                text = f"lock {lock.name!r} is already held by this session; {advice(lock, shared)}"
+                raise errors.AlreadyHeldError(text)
             if status != "ACQUIRE_STATUS_GRANTED":
                 error = acquire_error(lock, result.response)
                 if isinstance(error, errors.DeadlockError):
@@ -142,16 +143,6 @@ class SessionState:
                 lease._update(state, self._last_keepalive.sent)
         return leases
 
-    def _already_held(self, lock: Lock) -> errors.AlreadyHeldError:
-        """Return the error for a lock that this session holds. The caller must hold the mutex."""
-        held_shared = any(other.lease and other.lock == lock.name and other.lease.shared for other in self._requests)
-        advice = "locks are not reentrant"
-        if held_shared and not lock.shared:
-            advice = UPGRADE_ADVICE
-        elif held_shared and lock.limit:
-            advice = POOL_ADVICE
-        return errors.AlreadyHeldError(f"lock {lock.name!r} is already held by this session; {advice}")
-
     def _abort(self, error: errors.DeadlockError) -> None:
         """Stop the leases that a deadlock victim has lost. The caller must hold the mutex."""
         stop_leases(self._requests, Loss(Cause.DEADLOCK, str(error), error))
@@ -179,7 +170,9 @@ class SessionState:
             return [(lease, loss) for lease in leases if (loss := lease._loss()) and loss is not RELEASED]
 
     def finish(self, requests: Collection[Request]) -> None:
-        """Stop the leases of requests that are done, and have the background thread clean up."""
+        """Mark requests as done, stop their leases, and have the background thread clean up."""
+        for request in requests:
+            request.done = True
         _request.acquiring.difference_update(requests)
         _request.in_use.difference_update(requests)
         if self.has_threads():
@@ -199,13 +192,10 @@ class SessionState:
 
     # All requests
 
-    def has_one_request(self) -> bool:
-        return len(self._requests) == 1
-
-    def has_started_work(self) -> bool:
-        """Report whether the application has received one of the session's current leases."""
+    def requests(self) -> list[Request]:
+        """Return the requests that have not been cleaned up. After the end, they stay the same."""
         with self._mutex:
-            return any(request.started for request in self._requests)
+            return list(self._requests)
 
     def reset_aborts(self) -> None:
         with self._mutex:
@@ -236,7 +226,7 @@ class SessionState:
                 lease = request.lease
                 if lease is None:
                     if decided and request.poll:
-                        self.transport.fetch(request.poll)
+                        self.transport.dispatcher.fetch(request.poll)
                     continue
                 if not request.started:
                     self._notify()  # its caller may be waiting for the lease to be extended
@@ -286,11 +276,6 @@ class SessionState:
             self._notify()
         self._stop_calls.set()
 
-    def remaining_requests(self) -> list[Request]:
-        """Return the requests that have not been cleaned up. After the end, they stay the same."""
-        with self._mutex:
-            return list(self._requests)
-
     def check(self) -> None:
         """Raise SessionEndedError if this process can no longer use the session."""
         if self._pid != os.getpid():
@@ -306,17 +291,13 @@ class SessionState:
             with self._stop_calls.calling(call.finished.set):
                 return await self.transport.call(wait, call, deadline, self.check)
         except errors.SessionEndedError:
-            self._end_as_gone()
+            with self._mutex:
+                # After the end, the client's own close may have overtaken the call.
+                if not self.ended and self.has_threads():
+                    for request in self._requests:
+                        request.confirm(SESSION_GONE)
+                self.end(Loss(Cause.SESSION_ENDED, "the session has ended"))
             raise
-
-    def _end_as_gone(self) -> None:
-        """End a session that the service no longer has."""
-        with self._mutex:
-            # After the end, the client's own close may have overtaken the call.
-            if not self.ended and self.has_threads():
-                for request in self._requests:
-                    request.confirm(SESSION_GONE)
-            self.end(Loss(Cause.SESSION_ENDED, "the session has ended"))
 
     def has_threads(self) -> bool:
         """Return False after a fork or during shutdown, when the mutex may be locked forever."""
@@ -334,9 +315,7 @@ class SessionState:
         """Wait until the session ends or condition holds under the mutex. False means timeout."""
         while True:
             with self._mutex:
-                if self.ended:
-                    return True
-                if condition():
+                if self.ended or condition():
                     return True
                 changed = self.changed
             if now() >= deadline:

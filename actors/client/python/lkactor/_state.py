@@ -55,5 +55,4 @@ def _session_info(message: Message) -> SessionInfo:
 
 
 def _holder(session: Message, token: str) -> Holder:
-    info = _session_info(session)
-    return Holder(info.name, int(token), info.metadata, info.user)
+    return Holder(token=int(token), **_session_info(session)._asdict())

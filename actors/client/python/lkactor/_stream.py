@@ -6,23 +6,16 @@ import os
 import ssl
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
-from typing import Any, Protocol, TypeVar
+from typing import Any, TypeVar
 
 from ._clock import Flag, now
 from ._loop import unwatch, wait_in_background, watch
-from ._resolve import Host
+from ._resolve import LOOKUP_HEAD_START, LOOKUP_TIMEOUT, Host
 
 T = TypeVar("T")
 
 RECEIVE_BYTES = 256 << 10
 NEXT_ADDRESS_AFTER = 2.0  # how long to try an address if the host has another one
-
-
-class Stream(Protocol):
-    async def send(self, data: bytes) -> None: ...
-
-    async def receive(self) -> bytes:
-        """Return the next bytes, or b"" at the end of the stream."""
 
 
 class TCP:
@@ -60,7 +53,8 @@ class TCP:
         """Connect to the first address that accepts."""
         host = self._host
         lookup = host.look_up()
-        await self._wait_for_any([lookup.done], lookup.started + host.lookup_wait())
+        patience = LOOKUP_HEAD_START if host.addresses else LOOKUP_TIMEOUT
+        await self._wait_for_any([lookup.done], lookup.started + patience)
         moved = Flag() if lookup.done.is_set() else lookup.moved
         addresses = host.addresses_of(self._server)
         if not addresses:
@@ -85,12 +79,13 @@ class TCP:
             try:
                 rest = rest[self._open_socket().send(rest) :]
             except BlockingIOError:
-                await self._wait_for_any([self._watch(write=True)])
+                await self._wait_for_any([watch(self._open_socket().fileno(), write=True)])
 
     async def receive(self) -> bytes:
+        """Return the next bytes, or b"" at the end of the stream."""
         while True:
             # Wait first, so that a long response lets other tasks run.
-            await self._wait_for_any([self._watch(write=False)])
+            await self._wait_for_any([watch(self._open_socket().fileno(), write=False)])
             with suppress(BlockingIOError):
                 return self._open_socket().recv(RECEIVE_BYTES)
 
@@ -112,18 +107,13 @@ class TCP:
         sock.setsockopt(_socket.IPPROTO_TCP, _socket.TCP_NODELAY, 1)
         with suppress(BlockingIOError):
             sock.connect(target)
-        ready = self._watch(write=True)
+        ready = watch(self._open_socket().fileno(), write=True)
         await self._wait_for_any([ready, cancel], deadline)
         if not ready.is_set():
             raise TimeoutError("timed out")
         code = self._open_socket().getsockopt(_socket.SOL_SOCKET, _socket.SO_ERROR)
         if code:
             raise OSError(code, os.strerror(code))
-
-    def _watch(self, write: bool) -> Flag:
-        ready = Flag()
-        watch(self._open_socket().fileno(), write, ready)
-        return ready
 
     async def _wait_for_any(self, flags: list[Flag], deadline: float = math.inf) -> None:
         """Wait until a flag is set, the deadline has passed or the connection is closed."""
@@ -152,7 +142,7 @@ class TLS:
     It works in memory, because gevent replaces the classes on which ssl.SSLSocket depends.
     """
 
-    def __init__(self, stream: Stream, context: ssl.SSLContext, host: str) -> None:
+    def __init__(self, stream: "TCP | TLS", context: ssl.SSLContext, host: str) -> None:
         self._stream = stream
         self._incoming = ssl.MemoryBIO()
         self._outgoing = ssl.MemoryBIO()

@@ -141,11 +141,6 @@ def enclosing_sessions() -> list[str]:
     return list(dict.fromkeys([*parent_sessions(), *(block.session_id for block in _open_blocks())]))
 
 
-def is_nested() -> bool:
-    """Report whether the caller is in a block, or under a parent process that has a session."""
-    return bool(_open_blocks() or parent_sessions())
-
-
 def _open_blocks() -> list[_OpenBlock]:
     return [block for block in _enclosing.get() if not block.ended]
 

@@ -1,7 +1,6 @@
-"""Files and settings that users write, possibly with Windows encodings and line endings."""
+"""Files that users write, possibly in a Windows encoding."""
 
 # A child that is forked while decode imports a codec would hang.
-import encodings.utf_8_sig
 import encodings.utf_16  # noqa: F401
 import json
 import os
@@ -11,12 +10,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 
-def read_text(path: str) -> str:
+def decode_text(data: bytes) -> str:
     """Return the text of a file in UTF-8 or UTF-16, without a byte order mark."""
-    return _decode(Path(path).read_bytes())
-
-
-def _decode(data: bytes) -> str:
     return data.decode(json.detect_encoding(data), errors="replace")
 
 
@@ -30,15 +25,6 @@ def as_utf8(path: str) -> Iterator[str]:
         return
     # The copy may be a private key, so it has no name, and stays in memory where that is possible.
     with open(os.memfd_create("pem"), "w+b") if hasattr(os, "memfd_create") else tempfile.TemporaryFile() as copy:
-        copy.write(_decode(data).encode())
+        copy.write(decode_text(data).encode())
         copy.seek(0)
         yield f"/dev/fd/{copy.fileno()}"
-
-
-def check_setting(name: str, value: str) -> None:
-    """Raise ValueError if the value of the named argument or variable ends in a carriage return."""
-    if value.endswith("\r"):
-        raise ValueError(
-            f"{name} ends in a carriage return; "
-            "convert the file that sets it from Windows (CRLF) to Unix (LF) line endings"
-        )

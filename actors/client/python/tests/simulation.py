@@ -128,7 +128,7 @@ class Simulation:
         monkeypatch.setattr(simulated._log, "spawn", lambda write: write())
         monkeypatch.setattr(simulated._resolve, "spawn", self._look_up)
         monkeypatch.setattr(simulated._resolve, "_socket", self._resolver)
-        for module in simulated._dispatcher, simulated._members, simulated._quota:
+        for module in simulated._dispatcher, simulated._members, simulated._retries:
             monkeypatch.setattr(module, "RANDOM", random)
         for module in simulated._dispatcher, simulated._connections:
             monkeypatch.setattr(module, "Connection", lambda endpoint: Connection(endpoint, self))
@@ -273,6 +273,9 @@ class TCP(simulated._stream.TCP):
         self.member = chr(endpoint.host.port)
         self.simulation = simulation
 
+    def is_usable(self):
+        return self.member not in self.simulation.down
+
     async def _connect(self, address, cancel, deadline):
         sim = self.simulation
         ip = address[4][0]
@@ -294,7 +297,6 @@ class Connection:
         self.failing_since = NEVER
         self.silent = False  # the network drops its packets
         self.tcp = TCP(endpoint, simulation)
-        self.dns_problem = self.tcp.dns_problem
         self.member = chr(endpoint.host.port)
         self.simulation = simulation
         simulation.connections.append(self)
@@ -303,9 +305,6 @@ class Connection:
         self.closed = True
         self.tcp.close()
         self.simulation.notify()
-
-    def is_usable(self):
-        return self.member not in self.simulation.down
 
     async def dial(self, tls):
         if not self.tcp._connected:

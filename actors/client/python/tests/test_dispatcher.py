@@ -212,7 +212,7 @@ def test_idle_connections_are_distrusted_after_one_has_gone_silent(sim):
 
 def test_connection_that_the_server_has_closed_is_not_used(sim):
     client = warm(sim)
-    sim.connections[0].is_usable = lambda: False
+    sim.connections[0].tcp.is_usable = lambda: False
     client.read("a", "k")
     assert [post.method for post in sim.posts] == ["Read"]
     assert sim.open_connections() == 1

@@ -18,7 +18,7 @@ UNREACHABLE = socket.gaierror(socket.EAI_AGAIN, "try again")
 def redial(sim, client):
     """Make a call on a new connection, and return how long it took."""
     for connection in sim.connections:
-        connection.is_usable = lambda: False
+        connection.tcp.is_usable = lambda: False
     began = sim.time
     client.read("a", "k")
     return sim.time - began

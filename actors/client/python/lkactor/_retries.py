@@ -1,8 +1,8 @@
-"""Waiting for room in a quota that the user's other jobs fill.
+"""Starting a job over before its work has begun, and giving up on that.
 
-The service has no queue for that. A refused job therefore closes its session, pauses and starts
-over. Jobs are admitted in no particular order. A job whose session ends before its work has begun
-pauses and starts over in the same way.
+The service has no queue for a full quota. A refused job therefore closes its session, pauses and
+starts over. Jobs are admitted in no particular order. A job whose session ends before its work has
+begun pauses and starts over in the same way.
 
 A job is nested if it runs inside a with block or an "lkactor run" that has a session already.
 """
@@ -13,12 +13,13 @@ import os
 import sys
 from collections import OrderedDict
 from contextlib import suppress
+from dataclasses import dataclass
 
 from . import errors
 from ._clock import Flag, Waiter, now
 from ._log import log
 from ._members import RANDOM
-from ._tasks import is_nested
+from ._tasks import enclosing_sessions
 
 MIN_PAUSE = 0.1
 MAX_PAUSE = 10.0
@@ -27,6 +28,7 @@ MAX_PAUSE = 10.0
 PAUSE_PER_JOB = 0.015
 MAX_NESTED_STALL = 60.0  # how long a nested job waits while no job of its client is granted or ends
 WARN_EVERY = 600.0
+MAX_SLOW_ATTEMPTS = 3  # how many in a row may fail because the service responds too late
 WAITERS_ADVICE = (
     "before you raise the quota, limit each Python process to about 1,000 waiting jobs, for example with an "
     "asyncio.Semaphore, because more can make its running jobs lose their leases"
@@ -93,7 +95,7 @@ class Retries:
 
         # Waiters for an enclosing job's lock may fill the quota. The service cannot see that cycle.
         stalled_at = math.inf
-        if is_nested():
+        if enclosing_sessions():
             stalled_at = max(self._refused_at, self._jobs.progress_at) + MAX_NESTED_STALL
         if now() >= stalled_at:
             raise errors.Error(
@@ -120,3 +122,21 @@ class Retries:
             return True
         self.timeout = self._deadline - now()
         return self.timeout > 0
+
+
+@dataclass
+class Expiries:
+    """Ends a loop whose sessions or leases keep expiring because the service is slow."""
+
+    ttl: float
+    slow: int = 0  # in a row
+
+    def count(self, latency: float) -> None:
+        """Count an expiry, and raise UnavailableError if latency has caused too many."""
+        # A lease must last for the round trip that grants it, and for the one that extends it.
+        self.slow = self.slow + 1 if latency > self.ttl / 3 else 0
+        if self.slow == MAX_SLOW_ATTEMPTS:
+            raise errors.UnavailableError(
+                f"the lock service takes {latency:.3g} s to respond, so leases with a TTL of {self.ttl:g} s "
+                "expire before they can be used; raise ttl"
+            )
