@@ -50,7 +50,7 @@ def main() -> None:
         run(parser.parse_args())
     except SystemExit as e:
         print(f"raised SystemExit({e.code})")
-    except BaseException as e:
+    except BaseException as e:  # noqa: BLE001 - the test compares whatever leaves the block
         print("raised", type(e).__name__)
         if isinstance(e, lkactor.Error):
             print("started:", e.started)
