@@ -253,9 +253,9 @@ func (g *Group) loss() error {
 	return g.lossLocked()
 }
 
-// endWork is called when the work has succeeded. If no lease has been lost so far, a later expiry or
-// shutdown is not a loss, because the work was protected to its end. endWork then returns the lease
-// with Once, if any.
+// endWork is called when the work has succeeded. If no lease has been lost so far, a later expiry
+// or shutdown is not a loss, because the work was protected to its end. endWork then returns the
+// lease with Once, if any.
 func (g *Group) endWork() (once *Lease) {
 	g.session.mu.Lock()
 	defer g.session.mu.Unlock()

@@ -22,7 +22,7 @@ const (
 	Skipped     Outcome = "skipped"      // another job had succeeded for the value of [Once]
 	Failed      Outcome = "failed"       // the work returned an error, without being told to stop
 	Panicked    Outcome = "panicked"     // only job.Done has this, because Run passes a panic on
-	Canceled    Outcome = "canceled"     // its context or Close stopped the wait, or work that then failed
+	Canceled    Outcome = "canceled"     // Close stopped it, or its context stopped a wait or failing work
 	Revoked     Outcome = "revoked"      // an operator told it to stop, and left it its locks meanwhile
 	LeaseLost   Outcome = "lease lost"   // the work may have been unprotected, whatever it returned
 	Deadlocked  Outcome = "deadlocked"   // a deadlock interrupted the work, which could not begin again

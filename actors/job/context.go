@@ -12,11 +12,14 @@ type memberContext[Future any] struct {
 	actor.Context
 	member       *member
 	reenterAfter func(Future, func(any, error)) // the method of Context
+	stopFuture   func(*actor.PID) Future        // likewise
 }
 
-func newMemberContext[Future any](ctx actor.Context, m *member, reenter func(Future, func(any, error))) actor.Context {
+func newMemberContext[Future any](
+	ctx actor.Context, m *member, reenter func(Future, func(any, error)), stop func(*actor.PID) Future,
+) actor.Context {
 	// The type implements actor.Context only for the inferred Future, which the compiler cannot see.
-	return any(&memberContext[Future]{Context: ctx, member: m, reenterAfter: reenter}).(actor.Context)
+	return any(&memberContext[Future]{Context: ctx, member: m, reenterAfter: reenter, stopFuture: stop}).(actor.Context)
 }
 
 func (c *memberContext[Future]) Receive(envelope *actor.MessageEnvelope) {
@@ -33,12 +36,21 @@ func (c *memberContext[Future]) ReenterAfter(future Future, continuation func(an
 	})
 }
 
-// Stop notes that the actor stops itself; see [member.handle].
 func (c *memberContext[Future]) Stop(pid *actor.PID) {
+	c.noteStop(pid)
+	c.Context.Stop(pid)
+}
+
+func (c *memberContext[Future]) StopFuture(pid *actor.PID) Future {
+	c.noteStop(pid)
+	return c.stopFuture(pid)
+}
+
+// noteStop records whether the actor stops itself; see [member.handle].
+func (c *memberContext[Future]) noteStop(pid *actor.PID) {
 	if c.Self().Equal(pid) {
 		c.member.quit.Store(true)
 	}
-	c.Context.Stop(pid)
 }
 
 // Forward ignores the messages that concern only this actor. Proto.Actor refuses to forward a

@@ -96,8 +96,15 @@ func TestCanceledActorThatStopsItselfHandlesOnlyLastReports(t *testing.T) {
 }
 
 func TestActorWhoseChildrenHaveEndedDropsItsMailbox(t *testing.T) {
+	t.Run("Stop", func(t *testing.T) { wantMailboxDropped(t, stopSelf) })
+	t.Run("StopFuture", func(t *testing.T) {
+		wantMailboxDropped(t, func(ctx actor.Context) { ctx.StopFuture(ctx.Self()) })
+	})
+}
+
+func wantMailboxDropped(t *testing.T, stop func(actor.Context)) {
 	inBubble(t, func(t *testing.T, h *harness) {
-		s := &stepper{validate: stopSelf, start: func(ctx actor.Context) {
+		s := &stepper{validate: stop, start: func(ctx actor.Context) {
 			outliveAChild(ctx)
 			time.Sleep(time.Second) // the child's Terminated arrives
 		}}

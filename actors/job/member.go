@@ -47,7 +47,7 @@ func (t *tree) adopt(props *actor.Props, siblings *sync.WaitGroup, supervisor *a
 	}
 	decorate := func(next actor.ContextDecoratorFunc) actor.ContextDecoratorFunc {
 		return func(ctx actor.Context) actor.Context {
-			return next(newMemberContext(ctx, memberAt(ctx.Self()), ctx.ReenterAfter))
+			return next(newMemberContext(ctx, memberAt(ctx.Self()), ctx.ReenterAfter, ctx.StopFuture))
 		}
 	}
 	spawn := func(next actor.SpawnFunc) actor.SpawnFunc {

@@ -37,7 +37,7 @@ class KeepAliveSender:
     def offer_poll(self, poll: Call) -> None:
         """Let a poll replace keepalives if that is safe, to leave their capacity to the holders."""
         # Only keepalives reveal a revoked lease, or a grant that was lost early in a long poll.
-        if len(self._state.requests()) == 1 and poll.poll <= MAX_KEEPALIVE_INTERVAL:
+        if len(self._state._requests) == 1 and poll.poll <= MAX_KEEPALIVE_INTERVAL:
             self._poll = poll
 
     async def _run(self, opened: float) -> None:

@@ -30,6 +30,7 @@ class Record:
         self._finished = Flag()
         self._cause: Exception | None = None
         self.written = False
+        self.awaited = True  # a block in a generator that is being closed cannot wait
 
     async def send(self, transport: Transport, confirm: Callable[[float], Awaitable[None]]) -> None:
         """Record the value, unless confirm raises an error. confirm receives the deadline."""
@@ -50,8 +51,8 @@ class Record:
             await wait(self._finished, deadline)
 
     def problem(self, canceled: bool) -> Error | None:
-        """Return why there is no record, or None if it has been written."""
-        if self.written:
+        """Return why there is no record, or None if it has been written or still may be."""
+        if self.written or not (self.awaited or self._finished.is_set()):
             return None
         if isinstance(self._cause, LeaseLostError):
             return self._cause

@@ -232,3 +232,21 @@ def test_session_names_the_innermost_parents_that_fit(sim, monkeypatch, padding,
     outer, inner = [body["metadata"].get("lkactor.parents", "").split() for body in sim.bodies("OpenSession")]
     assert outer == []
     assert inner == [*parents, "1"][11 - count :]
+
+
+def test_block_in_a_closing_generator_records_once_in_the_background(client):
+    async def rows():
+        try:
+            yield
+        finally:
+            async with client.lock("a", once="v"):
+                pass
+
+    async def main():
+        generator = rows()
+        await anext(generator)
+        await generator.aclose()
+
+    asyncio.run(main())
+    with pytest.raises(lkactor.AlreadyDoneError), client.lock("a", once="v"):
+        pytest.fail("the work was repeated")
