@@ -287,6 +287,9 @@ func (g *Group) lossLocked() error {
 	var losses []error
 	for _, l := range g.leases {
 		l.checkExpiry()
+		if !g.workEnded {
+			l.checkOutlasted()
+		}
 		// Unlike a revocation, these losses cannot have begun before the work ended.
 		lost := l.state.loss()
 		wasHeldUntilLost := l.state.proof == proofSettled || l.state.use == useExpired ||

@@ -55,8 +55,22 @@ func (s *leaseState) loss() error { return cmp.Or(s.lost, s.missing) }
 func (s *leaseState) awaitsProof() bool { return s.proof == proofAwaited || s.proof == proofOverslept }
 
 // needsConfirmation reports whether only the service can tell if the lease has lasted. An expiry is
-// the client's own decision, so the service may still reveal that such a lease had ended earlier.
-func (s *leaseState) needsConfirmation() bool { return s.awaitsProof() && s.use != useLost }
+// the client's own decision, and force may follow the revocation of a job, which changes its outcome.
+func (l *Lease) needsConfirmation() bool {
+	return l.state.awaitsProof() && (l.state.use != useLost || l.group != nil && l.wasOnlyStopped())
+}
+
+// wasOnlyStopped reports whether a revocation or Close has left the lock to the work for now.
+func (l *Lease) wasOnlyStopped() bool {
+	return l.state.use == useLost && !errors.Is(l.state.lost, errUnprotected)
+}
+
+// checkOutlasted notes whether work that was only told to stop has gone on past the deadline.
+func (l *Lease) checkOutlasted() {
+	if l.wasOnlyStopped() && !time.Now().Before(l.deadline) {
+		l.state.lost = fmt.Errorf("%w, and the work went on past its deadline: %w", l.state.lost, errUnprotected)
+	}
+}
 
 // mayHaveOutlivedWork reports whether the service may have expired the lease after its work.
 func (l *Lease) mayHaveOutlivedWork() bool {
@@ -91,7 +105,7 @@ func (l *Lease) stop(next useState, cause error) {
 func (l *Lease) ended() {
 	l.checkExpiry()
 	// A context that is already canceled cannot report the revocation, so Close has to.
-	if l.state.use != useHeld && !errors.Is(l.state.lost, ErrRevoked) {
+	if l.state.use != useHeld && (!errors.Is(l.state.lost, ErrRevoked) || l.needsConfirmation()) {
 		l.wasMissing(errRevokedByForce)
 	}
 	l.stop(useLost, errRevokedByForce)

@@ -43,7 +43,7 @@ func TestWorkReportsItsOutcome(t *testing.T) {
 			<-ctx.Done()
 			return errors.New("interrupted")
 		}},
-		{"revocation", "CANCELED 1", func(ctx context.Context, _ *client.Group, revoke func(bool)) error {
+		{"revocation", "CANCELED 2", func(ctx context.Context, _ *client.Group, revoke func(bool)) error {
 			revoke(false)
 			<-ctx.Done()
 			return nil
@@ -84,6 +84,33 @@ func TestDrainedJobReportsNoOutcome(t *testing.T) {
 		wantEqual(t, "result", result.Outcome, client.Drained)
 		wantEqual(t, "outcomes", s.reported(), "UNSPECIFIED 0")
 	})
+}
+
+func TestCancellationPrecedesADrain(t *testing.T) {
+	withSpy(t, func(t *testing.T, s *spy, c *client.Client) {
+		acquire(t, open(t, c, "holder"), "a")
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(time.Second, cancel)
+		result, _ := s.client.Run(ctx, client.Job{Locks: claims("a"), WaitContext: ctx}, noWork)
+		wantEqual(t, "result", result.Outcome, client.Canceled)
+	})
+}
+
+func TestWorkThatOutlastsAStopHasLostItsLease(t *testing.T) {
+	for _, stop := range []string{"revoke", "close"} {
+		withSpy(t, func(t *testing.T, s *spy, c *client.Client) {
+			result, _ := s.client.Run(t.Context(), client.Job{Locks: claims("a")}, func(_ context.Context, g *client.Group) error {
+				if stop == "revoke" {
+					revoke(t, c, g.Lease("a"), false)
+				} else {
+					go s.client.Close()
+				}
+				time.Sleep(time.Minute)
+				return nil
+			})
+			wantEqual(t, stop, result.Outcome, client.LeaseLost)
+		})
+	}
 }
 
 func TestJobThatWouldWaitForItselfIsRejected(t *testing.T) {

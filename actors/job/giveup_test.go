@@ -120,6 +120,11 @@ func TestStopThatOvertakesReportsDoesNotDropThem(t *testing.T) {
 	for name, stop := range map[string]actor.ReceiveFunc{
 		"before Terminated": on[*actor.Started](stopSelf),
 		"in Terminated":     on[*actor.Terminated](stopSelf),
+		"in Terminated, and again for each report": func(ctx actor.Context) {
+			if _, ok := ctx.Message().(*actor.Started); !ok {
+				stopSelf(ctx)
+			}
+		},
 		"in a continuation": on[*actor.Started](func(ctx actor.Context) {
 			reenter(ctx, time.Second, func() { stopSelf(ctx) })
 			time.Sleep(time.Minute)
@@ -164,5 +169,49 @@ func TestRepeatedStopDoesNotDropLastReports(t *testing.T) {
 		})))
 		check(t, p.result())
 		wantEqual(t, "reports", strings.Join(got, " "), "a b c")
+	})
+}
+
+func TestBacklogIsDroppedAfterALossOrAPanic(t *testing.T) {
+	for name, child := range map[string]actor.ReceiveFunc{
+		"loss": idle,
+		"panic": on[*actor.Started](func(actor.Context) {
+			time.Sleep(time.Second)
+			panic("bug")
+		}),
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, h *harness) {
+				s := &stepper{
+					start:    func(ctx actor.Context) { ctx.Spawn(actor.PropsFromFunc(child)) },
+					validate: func(actor.Context) { time.Sleep(time.Minute) },
+				}
+				task := actorTask(actor.PropsFromFunc(s.Receive))
+				if name == "loss" {
+					task.Locks = []client.Claim{client.Lock("a", client.ExpireAfter(10*time.Second))}
+				}
+				p := h.newParent()
+				p.run(task)
+				wantEqual(t, "succeeded", p.result() == nil, false)
+				s.wantHandled(t, "")
+			})
+		})
+	}
+}
+
+func TestPanicOfANestedJobsActorIsOnlyReported(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		nested := actorTask(actor.PropsFromFunc(on[*actor.Started](func(actor.Context) { panic("bug") })))
+		nested.Locks = nil
+		p := h.newParent()
+		p.run(actorTask(actor.PropsFromFunc(func(ctx actor.Context) {
+			switch ctx.Message().(type) {
+			case *actor.Started:
+				ctx.Spawn(job.Props(h.Client, nested))
+			case *job.Done:
+				stopSelf(ctx)
+			}
+		})))
+		check(t, p.result())
 	})
 }

@@ -123,14 +123,21 @@ func (m *member) receive(ctx actor.Context, envelope *actor.MessageEnvelope) {
 
 // handle delivers a message from the mailbox. An actor that stops itself here may have skipped a
 // step, so it must not go on to the next, such as a commit. But work that can still succeed needs
-// the reports of running children, as well as those that a Terminated has overtaken.
+// the reports of running children, and those that the Terminated in which it stopped has overtaken.
 func (m *member) handle(ctx actor.Context, envelope *actor.MessageEnvelope) {
-	if m.failed || m.gaveUp {
+	_, isFirst := envelope.Message.(*actor.Started)
+	if m.failed || m.gaveUp || !isFirst && m.tree.isDoomed() {
 		return
 	}
 	m.quit.Store(false)
 	m.deliver(ctx, envelope)
-	m.gaveUp = m.quit.Load() && (len(m.children) == 0 || m.tree.ctx.Err() != nil)
+	expectsReports := len(m.children) > 0 || m.stopping.Load()
+	m.gaveUp = m.quit.Load() && (!expectsReports || m.tree.ctx.Err() != nil)
+}
+
+// isDoomed reports whether the task has failed or lost a lease, so that no backlog may be handled.
+func (t *tree) isDoomed() bool {
+	return t.failure.Load() != nil || errors.Is(nilerror.Replace(context.Cause(t.ctx)), client.ErrLeaseLost)
 }
 
 func (m *member) beginStop(ctx actor.Context, stopping *actor.MessageEnvelope) {
@@ -162,14 +169,11 @@ func (m *member) patience(ctx actor.Context) func() bool {
 	suspended := m.detectSuspension(ctx)
 	var deadline time.Time
 	return func() bool {
-		cause := nilerror.Replace(context.Cause(m.tree.ctx))
-		if errors.Is(cause, client.ErrLeaseLost) || m.tree.failure.Load() != nil {
-			return false
-		}
-		if cause != nil && deadline.IsZero() {
+		stopped := m.tree.ctx.Err() != nil
+		if stopped && deadline.IsZero() {
 			deadline = time.Now().Add(stopGrace)
 		}
-		return (cause == nil || time.Now().Before(deadline)) && !suspended()
+		return !m.tree.isDoomed() && (!stopped || time.Now().Before(deadline)) && !suspended()
 	}
 }
 

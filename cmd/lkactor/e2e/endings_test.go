@@ -69,6 +69,9 @@ forced     exit(0)        any   -            lost       runs   -                
 forced     stop,succeeds  any   LeaseLost    lost       runs   LeaseLost,Revoked              79   -
 forced     stop,fails     any   LeaseLost    lost       runs   work,LeaseLost,Revoked         79   KeyboardInterrupt
 
+escalated  succeeds       any   LeaseLost    lost       runs   LeaseLost,Revoked              79   LeaseLostError
+escalated  fails          any   LeaseLost    lost       runs   work,LeaseLost,Revoked         79   ValueError
+
 unnoticed  succeeds       any   LeaseLost    lost       runs   LeaseLost,Revoked              79   LeaseLostError
 unnoticed  fails          any   LeaseLost    lost       runs   work,LeaseLost,Revoked         79   ValueError
 unnoticed  panics         any   Panicked     panicked   runs   panic,LeaseLost,Revoked        -    -

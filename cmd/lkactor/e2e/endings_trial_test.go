@@ -62,6 +62,12 @@ var leaseEvents = map[string]func(*trial, runningJob){
 		tr.revoke(true)
 		job.awaitLoss()
 	},
+	// Force follows a revocation, because the work goes on.
+	"escalated": func(tr *trial, job runningJob) {
+		tr.revoke(false)
+		job.awaitLoss()
+		tr.revoke(true)
+	},
 	// Only the service's response at the end reveals a forced revocation.
 	"unnoticed": func(tr *trial, _ runningJob) {
 		tr.link.dropKeepAlives()

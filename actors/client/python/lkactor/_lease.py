@@ -143,6 +143,13 @@ class Lease:
             self._lose(Loss(Cause.EXPIRED, text, self._keepalives.unexpected))
         return self._known_loss
 
+    def _final_loss(self) -> Loss | None:
+        """Like _loss, when the work ends. Work that was only told to stop may have overrun."""
+        loss = self._loss()
+        if loss in (REVOKED, CLOSED) and loss and now() >= self._deadline:
+            return Loss(Cause.EXPIRED, f"{loss.text}, and the work went on past its deadline")
+        return loss
+
     def _is_late(self) -> bool:
         """Report whether the lease's time is up, although no loss has been recorded."""
         return self._known_loss is None and now() >= self._deadline - self._margin

@@ -147,6 +147,9 @@ class Outcome:
         except BaseException as e:
             if self.started:
                 _mark_started(e)
+            # asyncio.run hides this cancellation if another task has called sys.exit(0).
+            if type(e).__name__ == "CancelledError" and self.record and not self.record.deadline:
+                warn_visibly(str(self.record.problem(canceled=True)))
             if self.exit is None or not isinstance(e, Exception):
                 raise
             # This stays a SystemExit, so that no retry loop keeps the process from ending.

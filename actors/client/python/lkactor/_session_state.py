@@ -167,7 +167,7 @@ class SessionState:
         # A close stops the leases one at a time, under the mutex. This block may have ended only
         # because the block that supplies its input was stopped first.
         with self._mutex if self.has_threads() else nullcontext():
-            return [(lease, loss) for lease in leases if (loss := lease._loss()) and loss is not RELEASED]
+            return [(lease, loss) for lease in leases if (loss := lease._final_loss()) and loss is not RELEASED]
 
     def finish(self, requests: Collection[Request]) -> None:
         """Mark requests as done, stop their leases, and have the background thread clean up."""

@@ -250,3 +250,23 @@ def test_block_in_a_closing_generator_records_once_in_the_background(client):
     asyncio.run(main())
     with pytest.raises(lkactor.AlreadyDoneError), client.lock("a", once="v"):
         pytest.fail("the work was repeated")
+
+
+def test_exit_in_another_task_is_no_silent_repeat(client, caplog):
+    async def leave():
+        raise SystemExit(0)
+
+    async def main():
+        async with client.lock("a", once="v"):
+            await asyncio.gather(leave())
+
+    pytest.raises(SystemExit, asyncio.run, main())
+    assert "'v' was not recorded, because the task was canceled" in caplog.text
+
+
+def test_revoked_work_that_overruns_has_lost_its_lease(sim):
+    with pytest.raises(lkactor.LeaseLostError, match="past its deadline"), sim.client().lock("a") as lease:
+        lease._stop(simulated._lease.REVOKED)
+        sim.run(20)
+    sim.run(5)
+    assert reported(sim) == ["LEASE_LOST"]
