@@ -125,12 +125,6 @@ func (g *Group) awaitMargin(ctx context.Context) error {
 	return cmp.Or(g.loss(), g.err())
 }
 
-func (g *Group) setSingle() {
-	g.session.mu.Lock()
-	defer g.session.mu.Unlock()
-	g.single = true
-}
-
 // add adds leases to the group, unless one of them or the group has been canceled.
 func (g *Group) add(leases []*Lease) error {
 	g.session.mu.Lock()

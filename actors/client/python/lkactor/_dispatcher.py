@@ -164,9 +164,8 @@ class Dispatcher:
         return lane is Lane.KEEPALIVES and stuck < MAX_UNANSWERED_KEEPALIVES
 
     def _is_due(self, call: Call) -> bool:
-        if call.method == "OpenSession" and not self._check_time(self.members.open_at):
-            return False
-        return self._check_time(call.not_before)
+        admitted = call.method != "OpenSession" or self._check_time(self.members.open_at)
+        return admitted and self._check_time(call.not_before)
 
     def _merge(self, polls: list[Call]) -> list[Call]:
         """Return polls and the parked ones that must go with them, or nothing if they must wait."""

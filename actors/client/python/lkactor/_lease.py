@@ -145,8 +145,7 @@ class Lease:
 
     def _final_loss(self) -> Loss | None:
         """Like _loss, when the work ends. Work that was only told to stop may have overrun."""
-        loss = self._loss()
-        if loss in (REVOKED, CLOSED) and loss and now() >= self._deadline:
+        if (loss := self._loss()) and loss in (REVOKED, CLOSED) and now() >= self._deadline:
             return Loss(Cause.EXPIRED, f"{loss.text}, and the work went on past its deadline")
         return loss
 
