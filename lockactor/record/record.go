@@ -20,6 +20,10 @@ const (
 	OnceKey   = "lkactor.once"   // one value per line, oldest first
 )
 
+// FenceKey never has a value. A holder deletes it before its first read, so that the store accepts
+// its token and rejects those of all earlier holders (N12).
+const FenceKey = "lkactor.fence"
+
 // Together, these limits keep a list of valid values below the 64 KiB that a key can hold.
 const (
 	maxValueBytes = 64

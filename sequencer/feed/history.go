@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/lockactor/record"
 	"github.com/leasekeeper/lkactor/sequencer/internal/wire"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -73,7 +74,8 @@ func (f *Feed) After(cmd *pb.Command, resp *pb.Response, m *machine.Machine) {
 	if r.outage != nil {
 		add(outageEvent(*r.outage, clock))
 	}
-	if e := outcomeEvent(resp, clock); e != nil {
+	isPartOfRead := cmd.GetRequest().GetDelete().GetKey() == record.FenceKey
+	if e := outcomeEvent(resp, clock); e != nil && !isPartOfRead {
 		addRequest(e, cmd, m)
 		e.Lock = cmp.Or(resp.GetAcquire().GetLock(), e.Lock) // which of several locks the outcome is about
 		add(e)

@@ -222,12 +222,14 @@ func (m *Machine) rejectWrite(l *lockRecord, key string, token lease.Token, comm
 	if done, ok := command.(*lockactor.MarkDone); ok {
 		entry.Once = done.Value
 	}
-	m.emit(&lease.Event{
-		Type:   lease.EventWriteRejected,
-		At:     m.now,
-		Entry:  entry,
-		Detail: &lease.EventDetail{User: m.live.user, Key: key, Accepted: l.Accepted},
-	})
+	if _, deletes := command.(*lockactor.Delete); !deletes || key != record.FenceKey { // which only precedes a read
+		m.emit(&lease.Event{
+			Type:   lease.EventWriteRejected,
+			At:     m.now,
+			Entry:  entry,
+			Detail: &lease.EventDetail{User: m.live.user, Key: key, Accepted: l.Accepted},
+		})
+	}
 	return pb.Errorf(pb.Reason_REASON_STALE_TOKEN,
 		"stale token %d: the store has accepted token %d for lock %q", token, l.Accepted, l.name)
 }

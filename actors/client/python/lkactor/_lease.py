@@ -86,6 +86,7 @@ class Lease:
         self._wall_deadline = self._deadline + wall_clock_offset()
         self._overslept = False  # only the wall clock had reached the deadline when the work ended
         self._warned: set[Cause] = set()  # shared by the leases of a set, which may be thousands
+        self._unfenced_at: str | None = None  # its server, until a read has sent the token there
         # None for Client.lock and for once, which release only when the block ends
         self._release: Callable[[], None] | None = None
 

@@ -1,0 +1,66 @@
+package client_test
+
+import (
+	"context"
+	"testing"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+)
+
+func read(t *testing.T, c *client.Client, lock string) {
+	t.Helper()
+	_, _, err := c.Read(context.Background(), lock, "counter") // not the context of any work
+	check(t, err)
+}
+
+func TestReadFencesOutEarlierHolders(t *testing.T) {
+	for name, opts := range map[string][]client.Option{"exclusive": nil, "shared": {client.Shared()}} {
+		t.Run(name, func(t *testing.T) {
+			withSpy(t, func(t *testing.T, s *spy, c *client.Client) {
+				frozen := acquire(t, open(t, c, "frozen"), "a")
+				read(t, c, "a")
+				revoke(t, c, frozen, true)
+				next := acquire(t, open(t, s.client, "next"), "a", opts...)
+				s.next("delete", loseRequest)
+				read(t, s.client, "a")
+				wantError(t, c.Write(t.Context(), "a", "counter", "1", frozen.Token()), client.ErrStaleToken)
+				read(t, s.client, "a")
+				check(t, next.Release(t.Context()))
+				read(t, s.client, "a")
+				s.wantSent(t, "delete", "[0s 10s]")
+			})
+		})
+	}
+}
+
+func TestReadByALaterLeaseOfTheSameClientFencesAgain(t *testing.T) {
+	withSpy(t, func(t *testing.T, _ *spy, c *client.Client) {
+		frozen := acquire(t, open(t, c, "frozen"), "a")
+		read(t, c, "a")
+		revoke(t, c, frozen, true)
+		acquire(t, open(t, c, "next"), "a")
+		read(t, c, "a")
+		wantError(t, c.Write(t.Context(), "a", "counter", "1", frozen.Token()), client.ErrStaleToken)
+	})
+}
+
+func TestReadFencesWithAnInheritedLease(t *testing.T) {
+	t.Setenv("LKACTOR_SCOPE", "a")
+	t.Setenv("LKACTOR_TOKEN", "2")
+	withSpy(t, func(t *testing.T, s *spy, c *client.Client) {
+		check(t, acquire(t, open(t, c, "first"), "a").Release(t.Context()))
+		read(t, c, "a") // a token that was never issued does no harm
+		acquire(t, open(t, c, "parent"), "a")
+		read(t, s.client, "a")
+		wantError(t, c.Write(t.Context(), "a", "counter", "1", 1), client.ErrStaleToken)
+	})
+}
+
+func TestHoldersOfASemaphoreDoNotFenceEachOther(t *testing.T) {
+	withSpy(t, func(t *testing.T, _ *spy, c *client.Client) {
+		first := acquire(t, open(t, c, "first"), "a", client.Limit(2))
+		acquire(t, open(t, c, "second"), "a", client.Limit(2))
+		read(t, c, "a")
+		check(t, c.Write(t.Context(), "a", "counter", "1", first.Token()))
+	})
+}
