@@ -25,31 +25,17 @@ type detachedSession struct {
 	lockCount int
 }
 
-// A sessionAction acts on a session that holds the given leases. It returns their later state.
-type sessionAction func(context.Context, *client.Client, detachedSession, []*pb.Lease) ([]*pb.Lease, error)
-
-// sessionCommand makes cmd act on the session in the environment. It refuses any session that
-// lkactor acquire did not open, because a running job may depend on it.
-func sessionCommand(cmd *cobra.Command, act sessionAction) *cobra.Command {
+// sessionCommand makes cmd call act for the calling shell. act returns the state of its leases.
+func sessionCommand(
+	cmd *cobra.Command, act func(context.Context, *client.Client, shell) ([]*pb.Lease, error),
+) *cobra.Command {
 	asJSON := cmd.Flags().Bool("json", false, "print each lease as a line of JSON")
 	cmd.Args = cobra.NoArgs
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		return checkSessionID(os.Getenv(sessionVariable))
 	}
 	return cli.ClientCommand(cmd, func(ctx context.Context, c *client.Client, _ []string) error {
-		id := os.Getenv(sessionVariable)
-		state, err := admin.New(c).GetSession(ctx, id)
-		if err != nil {
-			return sessionError(id, err)
-		}
-		count, err := strconv.Atoi(state.Info.Metadata[cli.LockCountKey])
-		if err != nil {
-			return cli.Exitf(cli.ExitUsage, "%s names the session %s, which 'lkactor acquire' did not open\n"+
-				"To stop another job, use 'lkactor revoke'.", sessionVariable, cli.SessionLabel(state.Info))
-		}
-
-		session := detachedSession{id: id, lockCount: count}
-		leases, err := act(ctx, c, session, state.Leases)
+		leases, err := act(ctx, c, callingShell())
 		if err != nil || !*asJSON {
 			return err
 		}
@@ -60,6 +46,21 @@ func sessionCommand(cmd *cobra.Command, act sessionAction) *cobra.Command {
 		}
 		return nil
 	})
+}
+
+// findSession returns a session and its leases. It refuses any session that lkactor acquire did not
+// open, because a running job may depend on it.
+func findSession(ctx context.Context, c *client.Client, id string) (detachedSession, []*pb.Lease, error) {
+	state, err := admin.New(c).GetSession(ctx, id)
+	if err != nil {
+		return detachedSession{}, nil, sessionError(id, err)
+	}
+	count, err := strconv.Atoi(state.Info.Metadata[cli.LockCountKey])
+	if err != nil {
+		return detachedSession{}, nil, cli.Exitf(cli.ExitUsage, "%s names the session %s, which 'lkactor acquire' "+
+			"did not open\nTo stop another job, use 'lkactor revoke'.", sessionVariable, cli.SessionLabel(state.Info))
+	}
+	return detachedSession{id: id, lockCount: count}, state.Leases, nil
 }
 
 func checkSessionID(id string) error {

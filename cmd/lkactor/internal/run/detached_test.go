@@ -13,15 +13,22 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/admin"
+	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 // detach returns a session with the locks a and b and a TTL of an hour, as acquire leaves it.
 func (h *harness) detach() detachedSession {
-	held := h.mustAcquire("--lock a --lock b --ttl 1h")
-	held.group.Session().Detach()
-	return detachedSession{id: held.group.Session().ID(), lockCount: 2}
+	s, err := h.client.NewSession(h.t.Context(), "acquire",
+		client.SessionTTL(time.Hour), client.Metadata(map[string]string{cli.LockCountKey: "2"}))
+	check(h.t, err)
+	for _, lock := range []string{"a", "b"} {
+		_, err := s.Acquire(h.t.Context(), lock)
+		check(h.t, err)
+	}
+	s.Detach()
+	return detachedSession{id: s.ID(), lockCount: 2}
 }
 
 func (h *harness) leasesOf(s detachedSession) []*pb.Lease {
@@ -33,26 +40,33 @@ func (h *harness) leasesOf(s detachedSession) []*pb.Lease {
 func TestRenewExtendsOnlyAnIntactSession(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		s := h.detach()
+		t.Setenv(sessionVariable, s.id)
 		time.Sleep(time.Minute)
-		_, err := renew(t.Context(), h.client, s, h.leasesOf(s))
+		_, err := renew(t.Context(), h.client, shell{})
 		check(t, err)
 		h.revoke("b", false)
 		time.Sleep(time.Minute)
-		_, err = renew(t.Context(), h.client, s, h.leasesOf(s))
+		_, err = renew(t.Context(), h.client, shell{})
 		wantExit(t, err, cli.ExitLost, `revoked "b"`)
 		wantEqual(t, "time left", h.leasesOf(s)[0].Remaining.AsDuration(), 59*time.Minute)
 	})
 }
 
+var sessionActions = map[string]func(detachedSession, context.Context, *client.Client) ([]*pb.Lease, error){
+	"release": detachedSession.close,
+	"renew": func(s detachedSession, ctx context.Context, c *client.Client) ([]*pb.Lease, error) {
+		return s.renew(ctx, c, 0)
+	},
+}
+
 func TestLossJustBeforeTheRequestIsReported(t *testing.T) {
-	for name, act := range map[string]sessionAction{"renew": renew, "release": release} {
+	for name, act := range sessionActions {
 		for force, want := range map[bool]string{false: `revoked "b"`, true: "no longer holds 1 of its 2"} {
 			t.Run(name, func(t *testing.T) {
 				inBubble(t, func(t *testing.T, h *harness) {
 					s := h.detach()
-					leases := h.leasesOf(s)
 					h.revoke("b", force)
-					_, err := act(t.Context(), h.client, s, leases)
+					_, err := act(s, t.Context(), h.client)
 					wantExit(t, err, cli.ExitLost, want)
 				})
 			})
@@ -63,10 +77,9 @@ func TestLossJustBeforeTheRequestIsReported(t *testing.T) {
 func TestSessionThatEndsJustBeforeTheRequestIsALoss(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		s := h.detach()
-		leases := h.leasesOf(s)
 		time.Sleep(time.Hour)
-		for _, act := range []sessionAction{renew, release} {
-			_, err := act(t.Context(), h.client, s, leases)
+		for _, act := range sessionActions {
+			_, err := act(s, t.Context(), h.client)
 			wantExit(t, err, cli.ExitLost, "the locks are not held")
 		}
 	})
@@ -77,7 +90,7 @@ func TestReleaseReportsAFailureToClose(t *testing.T) {
 		s := h.detach()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		_, err := release(ctx, h.dropping(func(*pb.Request) bool { return true }), s, h.leasesOf(s))
+		_, err := s.close(ctx, h.dropping(func(*pb.Request) bool { return true }))
 		wantExit(t, err, cli.ExitFailed, "close session")
 	})
 }

@@ -17,7 +17,7 @@ import (
 // "lkactor run", and as shell commands for "lkactor acquire". They include the leases of the job's
 // parents.
 
-// sessionVariable names the session that renew and release act on.
+// sessionVariable names the session of the acquire whose output was sourced last.
 const sessionVariable = "LKACTOR_SESSION"
 
 // A variable is an environment variable that describes leases. An empty value means that it must be
@@ -113,6 +113,8 @@ func (p parents) shellScript(session string, own []Lease) (string, error) {
 	var script strings.Builder
 	var names []string
 	fmt.Fprintln(&script, variable{sessionVariable, session}.command())
+	next := newAcquired(session, own)
+	script.WriteString(next.script(p.shell.obsolete(next, p.ended)))
 	for _, v := range singleLockVariables(leases) {
 		fmt.Fprintln(&script, v.command())
 		// The empty quotes keep a search for the name from finding the lines that unset it.

@@ -5,7 +5,6 @@ package run
 import (
 	"context"
 	"fmt"
-	"os"
 	"os/signal"
 	"syscall"
 
@@ -20,9 +19,12 @@ func newRelease() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "release",
 		Short: "Release the locks of 'lkactor acquire'",
-		Long: `End the session in LKACTOR_SESSION, which passes its locks on. The exit code is
-79 if a lease had ended or was revoked, so the work may have been unprotected.
-That includes a session that an earlier 'lkactor release' has ended.`,
+		Long: `Pass on the locks of this shell's latest 'lkactor acquire' that it has not
+released yet, so that each acquire pairs with one release. To choose another,
+source its output again.
+
+The exit code is 79 if a lease had ended or was revoked, so the work may have
+been unprotected. It is also 79 if nothing is left to release.`,
 		Example: `  . ./lease.env && lkactor release`,
 	}
 	run := sessionCommand(cmd, release).RunE
@@ -31,16 +33,32 @@ That includes a session that an earlier 'lkactor release' has ended.`,
 		// release the locks. A second SIGINT or SIGTERM still terminates the process.
 		cmd.SetContext(context.WithoutCancel(cmd.Context()))
 		signal.Ignore(syscall.SIGHUP)
-		err := run(cmd, args)
-		if err == nil || cli.ExitCode(err) == cli.ExitLost {
-			removeLeaseFile(os.Getenv(sessionVariable))
-		}
-		return err
+		return run(cmd, args)
 	}
 	return cmd
 }
 
-func release(ctx context.Context, c *client.Client, s detachedSession, _ []*pb.Lease) ([]*pb.Lease, error) {
+func release(ctx context.Context, c *client.Client, sh shell) ([]*pb.Lease, error) {
+	sessions := sh.sessions()
+	id := sessions[len(sessions)-1]
+	s, leases, err := findSession(ctx, c, id)
+	if err == nil {
+		leases, err = s.close(ctx, c)
+	}
+	if err != nil && cli.ExitCode(err) != cli.ExitLost {
+		return nil, err
+	}
+	removeLeaseFile(id)
+	// Without the note, the next renew or release would report this session as lost.
+	if noteErr := sh.noteRelease(id); noteErr != nil && err == nil && len(sessions) > 1 {
+		return nil, cli.Exitf(cli.ExitConfig, "released the locks, but cannot return to this shell's earlier acquire: %w\n"+
+			"Set TMPDIR to a writable directory, or put the inner acquire and release in a subshell.", noteErr)
+	}
+	return leases, err
+}
+
+// close ends the session, and checks its leases.
+func (s detachedSession) close(ctx context.Context, c *client.Client) ([]*pb.Lease, error) {
 	req := &pb.CloseSessionRequest{SessionId: s.id}
 	result, err := c.Do(ctx, &pb.Request{Op: &pb.Request_CloseSession{CloseSession: req}})
 	if err != nil {

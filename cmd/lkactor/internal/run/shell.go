@@ -1,0 +1,184 @@
+//go:build unix
+
+package run
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// This file keeps track of a shell that has sourced the output of several acquires, so that renew
+// extends all their sessions, and each release ends the latest that remains.
+//
+// The service forgets a session that has ended, and release cannot change its shell's variables.
+// So release notes the session in a file, and a session that has ended without a note was lost.
+
+const (
+	// shellVariable is "PID.N" once the shell with that PID has sourced N outputs. A script that
+	// the shell starts has another PID, and begins a list of its own with its first acquire.
+	shellVariable = "LKACTOR_SHELL"
+	// acquiredVariable lists the sourced outputs, the latest last, each as " SESSION:LOCKS". LOCKS
+	// is a digest of the locks' names.
+	acquiredVariable = "LKACTOR_ACQUIRED"
+)
+
+// An acquired is an entry of acquiredVariable.
+type acquired struct{ session, locks string }
+
+func newAcquired(session string, leases []Lease) acquired {
+	digest := sha256.New()
+	for _, l := range leases {
+		fmt.Fprintf(digest, "%q", l.Lock)
+	}
+	return acquired{session, fmt.Sprintf("%x", digest.Sum(nil)[:8])}
+}
+
+func (a acquired) String() string { return " " + a.session + ":" + a.locks }
+
+// A shell is what the calling shell has acquired and released.
+type shell struct {
+	pid      int
+	step     string // the value of shellVariable
+	acquired []acquired
+	released map[string]string // the step at which each session was released; nil if unknown
+}
+
+func callingShell() shell {
+	step := os.Getenv(shellVariable)
+	pidText, _, _ := strings.Cut(step, ".")
+	pid, err := strconv.Atoi(pidText)
+	if err != nil {
+		return shell{}
+	}
+	s := shell{pid: pid, step: step}
+	for entry := range strings.FieldsSeq(os.Getenv(acquiredVariable)) {
+		if session, locks, _ := strings.Cut(entry, ":"); pb.IsSessionID(session) {
+			s.acquired = append(s.acquired, acquired{session, locks})
+		}
+	}
+	s.released, _ = readReleases(pid)
+	return s
+}
+
+// sessions returns the sessions that renew extends, the latest last. There is at least one.
+func (s shell) sessions() []string {
+	named := os.Getenv(sessionVariable)
+	var remaining []string
+	for _, a := range s.acquired {
+		if s.released[a.session] == "" {
+			remaining = append(remaining, a.session)
+		}
+	}
+	setByHand := len(s.acquired) == 0 || s.acquired[len(s.acquired)-1].session != named
+	// A script that sources an output again means those locks, even if it has released them.
+	sourcedAgain := s.released[named] != "" && s.released[named] != s.step
+	if setByHand || sourcedAgain || len(remaining) == 0 {
+		return []string{named}
+	}
+	return remaining
+}
+
+// obsolete returns the entries that the shell no longer needs once it has sourced next. ended has
+// the sessions that have just been found to have ended.
+func (s shell) obsolete(next acquired, ended map[string]bool) []acquired {
+	var entries []acquired
+	hasLoss := false // one is enough to fail renew, and a script may let thousands expire
+	for _, a := range s.acquired {
+		switch {
+		case !ended[a.session]:
+		case s.released == nil || s.released[a.session] != "" || a.locks == next.locks || hasLoss:
+			entries = append(entries, a)
+		default:
+			hasLoss = true
+		}
+	}
+	return entries
+}
+
+// script returns the shell commands that add next to the shell's list, and remove obsolete.
+func (next acquired) script(obsolete []acquired) string {
+	var script strings.Builder
+	fmt.Fprintf(&script, "case ${%[1]s:-} in $$.*) ;; *) %[1]s=$$.0 %[2]s= ;; esac\n", shellVariable, acquiredVariable)
+	fmt.Fprintf(&script, "export %[1]s=$$.$((${%[1]s#*.} + 1))\n", shellVariable)
+	for _, a := range append(obsolete, next) {
+		fmt.Fprintf(&script, "case ${%[1]s:=} in *%[2]s*) %[1]s=${%[1]s%%%%%[2]s*}${%[1]s#*%[2]s} ;; esac\n",
+			acquiredVariable, cli.ShellQuote(a.String()))
+	}
+	fmt.Fprintf(&script, "export %[1]s=\"$%[1]s\"%[2]s\n", acquiredVariable, cli.ShellQuote(next.String()))
+	return script.String()
+}
+
+// noteRelease records that the shell has released a session, if it has sourced that session.
+func (s shell) noteRelease(session string) error {
+	if !slices.ContainsFunc(s.acquired, func(a acquired) bool { return a.session == session }) {
+		return nil
+	}
+	dir, err := releasesDir()
+	if err != nil {
+		return err
+	}
+	removeNotesOfEndedShells(dir)
+	// Subshells share the file, so it is only appended to.
+	f, err := os.OpenFile(filepath.Join(dir, strconv.Itoa(s.pid)), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintln(f, session, s.step)
+	return errors.Join(err, f.Close())
+}
+
+// readReleases returns the step at which a shell has first released each session.
+func readReleases(pid int) (map[string]string, error) {
+	dir, err := releasesDir()
+	if err != nil {
+		return nil, err
+	}
+	notes, err := os.ReadFile(filepath.Join(dir, strconv.Itoa(pid)))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	released := make(map[string]string)
+	for line := range strings.Lines(string(notes)) {
+		if session, step, _ := strings.Cut(strings.TrimSpace(line), " "); released[session] == "" {
+			released[session] = step
+		}
+	}
+	return released, nil
+}
+
+// releasesDir returns the account's directory of notes, which has a file for each shell's PID.
+func releasesDir() (string, error) {
+	dir := filepath.Join(os.TempDir(), fmt.Sprint("lkactor-released-", os.Geteuid()))
+	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+		return "", err
+	}
+	info, err := os.Lstat(dir)
+	if err != nil {
+		return "", err
+	}
+	if !info.IsDir() || int(info.Sys().(*syscall.Stat_t).Uid) != os.Geteuid() {
+		return "", fmt.Errorf("%s is not a directory of this account", dir)
+	}
+	return dir, nil
+}
+
+// removeNotesOfEndedShells ignores errors, which leave only temporary files behind.
+func removeNotesOfEndedShells(dir string) {
+	files, _ := os.ReadDir(dir)
+	for _, file := range files {
+		if pid, err := strconv.Atoi(file.Name()); err == nil && errors.Is(syscall.Kill(pid, 0), syscall.ESRCH) {
+			_ = os.Remove(filepath.Join(dir, file.Name()))
+		}
+	}
+}
