@@ -43,7 +43,7 @@ func (o outage) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Response, e
 }
 
 // A job survives an outage of a quarter of its TTL, whenever that outage begins
-// (docs/guides/shell.md).
+// (docs/reference/run.md).
 func TestJobToleratesOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		system := cli.NewActorSystem()
