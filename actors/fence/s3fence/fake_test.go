@@ -149,6 +149,9 @@ func (s fakeStore) list(query url.Values) *http.Response {
 	prefix := query.Get("prefix")
 	after := max(query.Get("start-after"), query.Get("continuation-token"))
 	limit, _ := strconv.Atoi(query.Get("max-keys"))
+	if _, exists := s[prefix]; exists && limit == 1 && after == "" { // as MinIO does
+		return respond(http.StatusOK, "<ListBucketResult><Contents><Key>"+prefix+"</Key></Contents></ListBucketResult>")
+	}
 	var entries []string
 	for _, key := range slices.Sorted(maps.Keys(s)) {
 		name, ok := strings.CutPrefix(key, prefix)

@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"path"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -50,6 +51,7 @@ func TestMinIO(t *testing.T) {
 		"Encryption":                  testEncryption,
 		"ProgressCountsUploadsOnly":   testProgressCountsUploadsOnly,
 		"UploadsAreRetried":           testUploadsAreRetried,
+		"FolderMarkers":               testFolderMarkers,
 		"V01Layout":                   testV01Layout,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -559,4 +561,36 @@ func testUploadsAreRetried(h harness) {
 	if !maps.Equal(h.server.Objects(h, h.publishEverySize()+"/"), everySize()) {
 		h.Error("the published files differ from the source")
 	}
+}
+
+// Tools such as rclone write an empty object for each folder.
+func testFolderMarkers(h harness) {
+	publish := func(token fence.Token) error {
+		_, err := h.Publish(h.Context(), "s", token, h.source(map[string]string{"data": fmt.Sprint(token)}))
+		return err
+	}
+	h.want(publish(1), nil)
+	stale, err := h.readManifest(h.Context(), manifestKey)
+	h.want(err, nil)
+	h.want(publish(3), nil)
+
+	folders := make(map[string]bool)
+	all := minio.ListObjectsOptions{Prefix: h.prefix, Recursive: true}
+	for object := range h.client.ListObjectsIter(h.Context(), h.bucket, all) {
+		h.want(object.Err, nil)
+		for dir := path.Dir(object.Key); dir != "."; dir = path.Dir(dir) {
+			folders[dir+"/"] = true
+		}
+	}
+	for key := range folders {
+		_, err := h.client.PutObject(h.Context(), h.bucket, key, strings.NewReader(""), 0, minio.PutObjectOptions{})
+		h.want(err, nil)
+	}
+
+	h.want(h.putObject(h.Context(), manifestKey, sectionOf(stale.encode()), minio.PutObjectOptions{}), nil)
+	h.wantCurrent("3")
+	h.want(publish(2), fence.ErrStaleToken)
+	h.want(publish(4), nil)
+	h.want(h.Prune(h.Context(), "s", 4, fence.Retention{Keep: 1}), nil)
+	h.wantCurrent("4")
 }

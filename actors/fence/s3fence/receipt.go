@@ -75,7 +75,9 @@ func (p *Publisher) readState(ctx context.Context) (state, error) {
 
 // highestReceipt returns the rank of the highest receipt, or else that of a missing manifest.
 func (p *Publisher) highestReceipt(ctx context.Context) (rank, error) {
-	opts := minio.ListObjectsOptions{Prefix: p.prefix + receiptsDir, MaxKeys: 1}
+	// The first receipt suffices. But tools such as rclone write an empty object for each folder,
+	// and MinIO and SeaweedFS end the listing at that object if a page has only one key.
+	opts := minio.ListObjectsOptions{Prefix: p.prefix + receiptsDir, MaxKeys: 10}
 	for object := range p.client.ListObjectsIter(ctx, p.bucket, opts) {
 		if object.Err != nil {
 			return "", listReceiptsError{object.Err}

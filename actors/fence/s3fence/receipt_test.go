@@ -308,3 +308,24 @@ func TestRequestCounts(t *testing.T) {
 		t.Errorf("Publish made %d requests and Resolve %d, want 13 and 2", published, resolved)
 	}
 }
+
+func TestFolderMarkersDoNotHideReceipts(t *testing.T) {
+	for _, suffix := range []string{"/", "_$folder$", "/.keep"} {
+		synctest.Test(t, func(t *testing.T) {
+			h := newFakeHarness(t)
+			h.publish(1, "first", nil)
+			applyStale := h.abandon(2, "stale")
+			h.publish(3, "newest", nil)
+			for _, key := range slices.Collect(maps.Keys(h.store)) {
+				for dir := path.Dir(key); dir != "."; dir = path.Dir(dir) {
+					h.store[dir+suffix] = ""
+				}
+			}
+			applyStale()
+			h.wantCurrent("newest")
+			h.publish(2, "late", fence.ErrStaleToken)
+			h.prune(3, 1)
+			h.wantCurrent("newest")
+		})
+	}
+}
