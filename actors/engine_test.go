@@ -116,7 +116,8 @@ func TestReplacedAndSkippedRequestsDoNotDistortMetrics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()
 		reader := metric.NewManualReader()
-		_, c := start(t, actors.Config{Meter: metric.NewMeterProvider(metric.WithReader(reader)).Meter("test")})
+		meter := metric.NewMeterProvider(metric.WithReader(reader)).Meter("test")
+		_, c := start(t, actors.Config{Meter: meter, ForgetOnce: true})
 		run := func(option client.Option) {
 			go c.WithLock(ctx, "L", func(context.Context, *client.Lease) error { return nil }, option)
 			time.Sleep(time.Second)

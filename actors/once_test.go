@@ -3,6 +3,7 @@ package actors_test
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 
@@ -17,9 +18,14 @@ var onceJobs = []client.Job{
 	{Name: "set", Locks: []client.Claim{client.Lock("b"), client.Lock("c", client.Once("monday"))}},
 }
 
-func TestOnceIsRefusedWithoutAJournal(t *testing.T) {
+var latestJobs = []client.Job{
+	{Name: "latest", Locks: []client.Claim{client.Lock("d", client.Latest(7))}},
+	{Name: "set with latest", Locks: []client.Claim{client.Lock("e"), client.Lock("f", client.Latest(7))}},
+}
+
+func TestOnceAndLatestAreRefusedWithoutAJournal(t *testing.T) {
 	_, c := start(t, actors.Config{})
-	for _, job := range onceJobs {
+	for _, job := range slices.Concat(onceJobs, latestJobs) {
 		_, err := c.Run(t.Context(), job, func(context.Context, *client.Group) error {
 			t.Errorf("%s: the work began", job.Name)
 			return nil
@@ -35,11 +41,16 @@ func TestOnceIsRefusedWithoutAJournal(t *testing.T) {
 	}
 }
 
-func TestOnceWorksWithEitherRemedy(t *testing.T) {
+func TestOnceAndLatestWorkWithEitherRemedy(t *testing.T) {
 	journal := must(durable.Open(t.TempDir(), durable.Config{}))
 	t.Cleanup(func() { journal.Close() })
 	for remedy, config := range map[string]actors.Config{"Journal": {Journal: journal}, "ForgetOnce": {ForgetOnce: true}} {
 		_, c := start(t, config)
+		for _, job := range latestJobs {
+			if _, err := c.Run(t.Context(), job, func(context.Context, *client.Group) error { return nil }); err != nil {
+				t.Errorf("%s with %s: %v", job.Name, remedy, err)
+			}
+		}
 		for _, job := range onceJobs {
 			runs := 0
 			for range 2 {
