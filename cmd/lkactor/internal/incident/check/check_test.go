@@ -171,3 +171,36 @@ func TestDiagnosisOfQueuesAndDeadlocks(t *testing.T) {
 		}
 	}
 }
+
+func TestOvertakingIsNotTwoHolders(t *testing.T) {
+	const (
+		queue = `{"op":["acquire",0,"a","L",9],"result":["granted",1,9]}
+{"op":["acquire",1,"b","L",9,"%s"],"result":["queued",1]}
+`
+		release = `{"op":["release",2,"a","L"],"result":"released"}` + "\n"
+		grant   = `{"op":["acquire",10,"c","L",9,"%s"],"result":["granted",%d,19]}`
+	)
+	for _, test := range []struct {
+		mode, between string
+		token         int
+		want          Kind
+	}{
+		{"exclusive", release, 2, Overtaken},
+		{"exclusive", "", 2, Overtaken}, // the first lease expires
+		{"shared", release, 2, Overtaken},
+		// In the remaining logs, something shows that b got the lock.
+		{"exclusive", release, 3, TwoHolders},
+		{"exclusive", release + `{"op":["renew",3,"b","L",9],"result":["renewed",2,12]}` + "\n", 2, TwoHolders},
+		{"exclusive", release + `{"op":["write",3,"L","k","v",2],"result":"ok"}` + "\n", 2, TwoHolders},
+	} {
+		log := fmt.Sprintf(queue, test.mode) + test.between + fmt.Sprintf(grant, test.mode, test.token)
+		r, err := run(t, log)
+		if err != nil || len(r.Problems) != 1 || r.Problems[0].Kind != test.want {
+			t.Fatalf("%s\ngot %v and %v, want %s", log, r, err, test.want)
+		}
+		text := strings.ReplaceAll(r.String(), `"`, "")
+		if test.want == Overtaken && (!strings.Contains(text, "c overtook b") || strings.Contains(text, "two holders")) {
+			t.Errorf("%s\ngot %s, want that c overtook b", log, text)
+		}
+	}
+}
