@@ -2,7 +2,9 @@ package server
 
 import (
 	"context"
+	"fmt"
 	"maps"
+	"slices"
 
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -33,9 +35,31 @@ func (s *Server) readHistory(ctx context.Context, req *pb.ReadHistoryRequest, se
 		if x.User.Name != user.Name || !maps.Equal(x.User.Roles, user.Roles) {
 			return pb.Errorf(pb.Reason_REASON_PERMISSION_DENIED, "the user's roles have changed; repeat the call")
 		}
+		shortenLocks(page, req.Lock, maxEventLocksBytes)
 		return send(page, false)
 	})
 	return journalError(err)
+}
+
+// maxEventLocksBytes keeps a response below the 64 MiB that a client accepts.
+const maxEventLocksBytes = 48 << 20
+
+// shortenLocks cuts off each list of locks that exceeds limit bytes, and adds a warning. A single
+// event would otherwise fail the whole search. It keeps the lock that the search is about.
+func shortenLocks(page *pb.ReadHistoryResponse, keep string, limit int) {
+	const overhead = 3 // of a name in a message
+	for _, e := range page.Events {
+		count := len(e.Locks)
+		size := 0
+		e.Locks = slices.DeleteFunc(e.Locks, func(lock string) bool {
+			size += len(lock) + overhead
+			return size > limit && lock != keep
+		})
+		if len(e.Locks) < count {
+			page.Warnings = append(page.Warnings, fmt.Sprintf("an event of command %d lists only %d of its %d locks; "+
+				"read the history directory to see all of them", e.Command, len(e.Locks), count))
+		}
+	}
 }
 
 func checkHistoryRequest(req *pb.ReadHistoryRequest, user *access.User) *pb.Error {

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"fmt"
 	"net"
 	"net/http"
 	"strings"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/durable"
 	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 const readHistory = "AdminService/ReadHistory"
@@ -124,4 +126,12 @@ func TestStalledViewerDoesNotBlockTheHistoryForOthers(t *testing.T) {
 		synctest.Wait()
 		h.as("viewer stalled").call(readHistory, `{}`).ok()
 	})
+}
+
+func TestHugeListOfLocksIsShortened(t *testing.T) {
+	page := &pb.ReadHistoryResponse{Events: []*pb.Event{{Locks: []string{"a", "b", "c", "d"}}, {Locks: []string{"e"}}}}
+	shortenLocks(page, "d", 8)
+	if got := fmt.Sprint(page.Events[0].Locks, page.Events[1].Locks, len(page.Warnings)); got != "[a b d] [e] 1" {
+		t.Errorf("got the locks and the number of warnings %s", got)
+	}
 }

@@ -12,6 +12,10 @@
 //	{"command":"7","type":"EVENT_TYPE_GRANTED","time":"2026-03-01T02:59:58Z","repeated":true,…}
 //	{"command":"9","revision":"3","type":"EVENT_TYPE_LEASE_ENDED","cause":"CAUSE_RELEASED",…}
 //
+// If an event's locks do not fit on its line, lines without a type precede it, and have the rest:
+//
+//	{"command":"9","time":"2026-03-01T03:00:07Z","moreLocks":["a","b",…]}
+//
 // Reading a file runs none of the rules, so it stays readable when they change.
 package history
 
@@ -33,8 +37,12 @@ import (
 const (
 	// format does not change with the rules, because events only gain types and fields.
 	format = 5
-	// maxLineBytes bounds a line. The longest is a deadlock of 100 sessions with long names.
-	maxLineBytes = 16 << 20
+	// maxLocksBytes is the size at which a list of locks continues on another line. It keeps every
+	// line below 16 MiB, which is all that some readers of this format accept.
+	maxLocksBytes = 15 << 20
+	// maxLineBytes bounds the memory for reading a line. Some writers of this format put all locks of
+	// a job on one line.
+	maxLineBytes = 1 << 30
 	// maxWindowBytes bounds the memory for decompressing a file.
 	maxWindowBytes = 8 << 20
 )
@@ -86,19 +94,44 @@ func Compress(out io.Writer) io.WriteCloser {
 	return w
 }
 
+// unsupported lists the compressed formats that Decompress recognizes only to name them.
+var unsupported = [...]struct{ magic, name, command string }{
+	{"\xfd7zXZ\x00", "xz", "xz -d"},
+	{"BZh", "bzip2", "bzip2 -d"},
+	{"PK\x03\x04", "zip", "unzip"},
+	{"7z\xbc\xaf", "7z", "7z x"},
+	{"\x04\x22\x4d\x18", "lz4", "lz4 -d"},
+}
+
 // Decompress returns a reader for the content of in, which may be compressed with zstd or gzip. It
 // waits for only one byte of a log, so that it does not block interactive input.
 func Decompress(in *bufio.Reader) (io.Reader, error) {
 	const gzipFirstByte, zstdMagic = "\x1f", "\x28\xb5\x2f\xfd"
-	switch first, _ := in.Peek(1); string(first) {
-	case gzipFirstByte:
+	switch first, _ := in.Peek(1); {
+	case len(first) == 0: // after Ctrl-D, each further look would wait for the terminal again
+		return in, nil
+	case startsWith(in, gzipFirstByte):
 		return gzip.NewReader(in)
-	case zstdMagic[:1]:
-		if magic, _ := in.Peek(len(zstdMagic)); string(magic) == zstdMagic {
-			// Without concurrency, the reader has no goroutines and needs no Close.
-			return zstd.NewReader(in, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(false),
-				zstd.WithDecoderMaxWindow(maxWindowBytes))
+	case startsWith(in, zstdMagic):
+		// Without concurrency, the reader has no goroutines and needs no Close.
+		return zstd.NewReader(in, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(false),
+			zstd.WithDecoderMaxWindow(maxWindowBytes))
+	}
+	for _, f := range unsupported {
+		if startsWith(in, f.magic) {
+			return nil, fmt.Errorf("it is compressed with %s, and lkactor reads only gzip and zstd; "+
+				"unpack it with '%s'", f.name, f.command)
 		}
 	}
 	return in, nil
+}
+
+// startsWith reports whether in begins with magic. It waits for no byte after the first that differs.
+func startsWith(in *bufio.Reader, magic string) bool {
+	for n := 1; n <= len(magic); n++ {
+		if start, _ := in.Peek(n); string(start) != magic[:n] {
+			return false
+		}
+	}
+	return true
 }

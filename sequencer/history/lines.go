@@ -117,6 +117,32 @@ func (l *line) decode() (*pb.Event, error) {
 	return l.event, nil
 }
 
+// moreLocks returns the locks that l lists for the next event, or nil if l is itself an event.
+func (l *line) moreLocks() []string {
+	if l.kind != pb.EventType_EVENT_TYPE_UNSPECIFIED {
+		return nil
+	}
+	var fields struct {
+		Locks []string `json:"moreLocks"`
+	}
+	_ = json.Unmarshal(l.text, &fields) // it may be the event of a later release
+	return fields.Locks
+}
+
+// addLocks adds locks to the event, and to the text in which a filter looks for them.
+func (l *line) addLocks(locks []string) error {
+	if len(locks) == 0 {
+		return nil
+	}
+	e, err := l.decode()
+	if err != nil {
+		return err
+	}
+	e.Locks = append(e.Locks, locks...)
+	l.text = object(nil).event(e)
+	return nil
+}
+
 // A lineError is a problem at a line of a file.
 type lineError struct {
 	line int
@@ -135,19 +161,16 @@ func readLines(in io.Reader, cluster string, visit func(*line) error) (err error
 			err = lineError{number, err}
 		}
 	}()
-	content, err := Decompress(bufio.NewReader(in))
+	lines, found, err := readHeader(in, &number)
 	if err != nil {
 		return err
 	}
-	lines := newLineScanner(oplog.DecodeText(content))
-	for lines.Scan() && len(lines.Bytes()) == 0 {
-		number++
-	}
-	if err := checkHeader(lines, cluster); err != nil {
-		return err
+	if cluster != "" && found != cluster {
+		return errors.New("the file is from another cluster, or from before a restore")
 	}
 
 	var l line
+	var moreLocks []string // of the next event
 	for number++; lines.Scan(); number++ {
 		l = line{number: number, text: lines.Bytes()}
 		if len(l.text) == 0 {
@@ -161,6 +184,14 @@ func readLines(in io.Reader, cluster string, visit func(*line) error) (err error
 			}
 			l.head = headOf(e)
 		}
+		if locks := l.moreLocks(); len(locks) > 0 {
+			moreLocks = append(moreLocks, locks...)
+			continue
+		}
+		if err := l.addLocks(moreLocks); err != nil {
+			return err
+		}
+		moreLocks = nil
 		if err := visit(&l); err != nil {
 			return err
 		}
@@ -173,11 +204,15 @@ func readLines(in io.Reader, cluster string, visit func(*line) error) (err error
 func newLineScanner(in io.Reader) *bufio.Scanner {
 	lines := bufio.NewScanner(in)
 	lines.Buffer(make([]byte, 64<<10), maxLineBytes)
+	searched := 0 // a long line would otherwise be searched from its start after every read
 	lines.Split(func(data []byte, atEOF bool) (int, []byte, error) {
-		text, rest, complete := bytes.Cut(data, []byte("\n"))
+		text, rest, complete := bytes.Cut(data[searched:], []byte("\n"))
 		if !complete && (!atEOF || len(data) == 0) {
+			searched = len(data)
 			return 0, nil, nil
 		}
+		text = data[:searched+len(text)]
+		searched = 0
 		text = bytes.TrimRight(text, " \t\r")
 		if !complete && len(text) > 0 && !json.Valid(text) {
 			return 0, nil, errIncomplete
@@ -190,14 +225,20 @@ func newLineScanner(in io.Reader) *bufio.Scanner {
 	return lines
 }
 
-// checkHeader checks the line that was scanned last.
-func checkHeader(lines *bufio.Scanner, cluster string) error {
+// readHeader returns the cluster that a file names, and a scanner for the lines after the header.
+// It adds the number of blank lines before the header to *number.
+func readHeader(in io.Reader, number *int) (lines *bufio.Scanner, cluster string, err error) {
+	content, err := Decompress(bufio.NewReader(in))
+	if err != nil {
+		return nil, "", err
+	}
+	lines = newLineScanner(oplog.DecodeText(content))
+	for lines.Scan() && len(lines.Bytes()) == 0 {
+		*number++
+	}
 	if len(lines.Bytes()) == 0 && lines.Err() != nil {
-		return lines.Err()
+		return nil, "", lines.Err()
 	}
-	found, err := ParseHeader(lines.Bytes())
-	if err == nil && cluster != "" && found != cluster {
-		return errors.New("the file is from another cluster, or from before a restore")
-	}
-	return err
+	cluster, err = ParseHeader(lines.Bytes())
+	return lines, cluster, err
 }

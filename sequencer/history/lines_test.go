@@ -2,11 +2,16 @@ package history
 
 import (
 	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
 	"golang.org/x/text/encoding/unicode"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 const (
@@ -38,6 +43,13 @@ func TestFileSavedByAnEditorIsReadable(t *testing.T) {
 		if got, err := eventLines(file); err != nil || !slices.Equal(got, []int{want}) {
 			t.Errorf("%q: got the lines %v and the error %v, want line %d", file, got, err, want)
 		}
+		dir := t.TempDir()
+		if err := os.WriteFile(filepath.Join(dir, "f"), []byte(file), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if cluster, err := ClusterOf(dir, File{Name: "f"}); cluster != "c" {
+			t.Errorf("%q: got the cluster %q and the error %v, want c", file, cluster, err)
+		}
 	}
 }
 
@@ -45,6 +57,44 @@ func TestPartOfALineIsNoEvent(t *testing.T) {
 	for n := 1; n < len(eventLine); n++ {
 		if got, err := eventLines(headerLine + eventLine[:n]); len(got) > 0 || !errors.Is(err, errIncomplete) {
 			t.Errorf("%q: got the lines %v and the error %v, want %q", eventLine[:n], got, err, errIncomplete)
+		}
+	}
+}
+
+func TestOtherCompressionIsNamed(t *testing.T) {
+	for name, start := range map[string]string{"xz": "\xfd7zXZ\x00\x00", "bzip2": "BZh91AY", "zip": "PK\x03\x04\x14"} {
+		if _, err := eventLines(start); err == nil || !strings.Contains(err.Error(), "compressed with "+name) {
+			t.Errorf("got %v, want an error that names %s", err, name)
+		}
+	}
+}
+
+func TestJobWithVeryManyLocks(t *testing.T) {
+	e := &pb.Event{Command: 7, Type: pb.EventType_EVENT_TYPE_SESSION_ENDED, Session: &pb.SessionInfo{Id: "a"}}
+	for i := range 100_000 {
+		e.Locks = append(e.Locks, fmt.Sprintf(`%0150d"%s`, i, strings.Repeat(`\`, 90)))
+	}
+	written := string(AppendLine(nil, e))
+	for text := range strings.Lines(written) {
+		if len(text) >= 16<<20 || DecodeLine([]byte(text)).GetCommand() != e.Command {
+			t.Errorf("a line of %d bytes is too long, or does not belong to the command", len(text))
+		}
+	}
+
+	oneLine := string(object(nil).event(e)) + "\n"
+	for _, text := range []string{written, oneLine} {
+		var locks [][]string
+		err := readLines(strings.NewReader(headerLine+text+eventLine), "c", func(l *line) error {
+			got, err := l.decode()
+			locks = append(locks, got.GetLocks())
+			if len(locks) == 1 && !strings.Contains(string(l.text), "099999") {
+				t.Error("a filter would not find the last lock")
+			}
+			return err
+		})
+		if err != nil || len(locks) != 2 || !slices.Equal(locks[0], e.Locks) || locks[1] != nil {
+			t.Errorf("got %d events and the error %v, want the job with all its locks, and the next event",
+				len(locks), err)
 		}
 	}
 }

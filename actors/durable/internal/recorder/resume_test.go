@@ -177,3 +177,24 @@ func TestCrashAfterTheEndMark(t *testing.T) {
 		})
 	}
 }
+
+func TestFileSavedByAnEditorIsNotContinued(t *testing.T) {
+	for _, edit := range []func([]byte) []byte{
+		func(data []byte) []byte { return append([]byte("\ufeff"), data...) },
+		func(data []byte) []byte { return bytes.ReplaceAll(data, []byte("\n"), []byte("\r\n")) },
+	} {
+		dir := tempDir(t)
+		run(t, dir, 1, 3)
+		path := filepath.Join(dir, fileName(1))
+		data, err := os.ReadFile(path)
+		must(t, err)
+		data = edit(data)
+		must(t, os.WriteFile(path, data, 0o600))
+		r, warnings := openWithWarnings(dir)
+		warnings.want(t, fileName(1))
+		r.Close()
+		if got, err := os.ReadFile(path); err != nil || !bytes.Equal(got, data) {
+			t.Errorf("got %q and the error %v, want the file unchanged", got, err)
+		}
+	}
+}
