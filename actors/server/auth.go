@@ -24,7 +24,11 @@ var localUser = access.Local()
 // authenticate returns the user of a request.
 func (s *Server) authenticate(r *http.Request) (*access.User, *pb.Error) {
 	if s.config.Authenticate == nil {
-		return localUser, checkLocal(r)
+		err := checkLocal(r)
+		if err != nil { // a client such as Prometheus shows only the status code
+			s.warnings.Warn("request denied", "address", r.RemoteAddr, "error", err.Message)
+		}
+		return localUser, err
 	}
 
 	user, err := s.config.Authenticate(r)

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Any client can cause a failed login or a connection error. Of each, the server logs warningBurst,
-// and then one per warningInterval.
+// Any client can cause a failed login, a denied request or a connection error. Of each, the server
+// logs warningBurst, and then one per warningInterval.
 const (
 	warningBurst    = 5
 	warningInterval = 10 * time.Second

@@ -87,7 +87,7 @@ type Config struct {
 	// can tell accounts apart. Elsewhere the server always admits all of them, and unless
 	// AllAccounts is set, Serve logs a warning to Logger or else to [slog.Default].
 	AllAccounts bool
-	// Logger receives admin actions and, at a limited rate, failed logins and connection errors.
+	// Logger receives admin actions and, at a limited rate, denials and connection errors.
 	// The default discards them.
 	Logger *slog.Logger
 	// Metrics, if set, serves GET /metrics to users with a role on the empty prefix.

@@ -37,6 +37,7 @@ func TestOtherAccountsAreDenied(t *testing.T) {
 
 	const denial = "only its own account and root, not user ID 65534; .*--auth-file.*--all-accounts"
 	sh.run(asNobody+"./lkactor backup stolen.backup", 77, denial)
+	srv.await("request denied.*" + denial)
 	sh.run(asNobody+"./lkactor once clear a", 77, denial)
 	sh.run(asNobody+"./lkactor run --lock a -- true", 77, denial)
 	sh.run(asNobody+"./lkactor watch", 77, denial)
