@@ -12,7 +12,8 @@ import (
 var proxies []string
 
 // Clear unsets the variables that name a proxy, or that configure lkactor or a program that the
-// tests run. They could change a result, or point a test at one of the user's services.
+// tests run. They could change a result, or point a test at one of the user's services. It also
+// keeps servers from remembering their data directories in the user's home.
 //
 // Call it from TestMain, because package net/http reads the proxy variables only once. It then also
 // runs in a test binary that is started as a child, so a variable that selects the child's role
@@ -29,6 +30,7 @@ func Clear() {
 			_ = os.Unsetenv(name) // it fails only for an invalid name
 		}
 	}
+	_ = os.Setenv("XDG_STATE_HOME", os.DevNull)
 }
 
 // WithProxy returns the current environment and the user's proxy variables. It is for the go

@@ -113,7 +113,8 @@ func newShell(t *testing.T) *shell {
 
 // newDefaultShell returns a shell in which servers have the default token floor.
 func newDefaultShell(t *testing.T) *shell {
-	return &shell{t: t, program: "sh", dir: t.TempDir(), env: os.Environ()}
+	dir := t.TempDir()
+	return &shell{t: t, program: "sh", dir: dir, env: append(os.Environ(), "XDG_STATE_HOME="+t.TempDir())}
 }
 
 // newServer starts a parallel test with a shell that talks to an in-memory server.

@@ -41,6 +41,7 @@ func runScripts(t *testing.T, dir string) {
 		},
 		Setup: func(env *testscript.Env) error {
 			env.Setenv("REPO", repo)
+			env.Setenv("XDG_STATE_HOME", os.DevNull)
 			env.Values[serverKey{}] = new(scriptServer)
 			return nil
 		},

@@ -20,6 +20,7 @@ def pytest_configure():
     for name in list(os.environ):
         if name.startswith(("LKACTOR_", "PG", "CELERY_", "AIRFLOW", "DJANGO_")) or name.upper().endswith("_PROXY"):
             del os.environ[name]
+    os.environ["XDG_STATE_HOME"] = os.devnull  # servers would remember their data directories there
 
 
 @pytest.fixture(scope="session")
