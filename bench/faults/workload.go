@@ -195,6 +195,13 @@ func (s goStore) GetLock(ctx context.Context, lock string) (*pb.Lock, error) {
 	return admin.New(s.Client).GetLock(ctx, lock)
 }
 
+// Read sends only the read. Client.Read might first raise the accepted token, unknown to the model.
+func (s goStore) Read(ctx context.Context, lock, key string) (value string, ok bool, err error) {
+	resp, err := s.Do(ctx, &pb.Request{Op: &pb.Request_Read{Read: &pb.ReadRequest{Lock: lock, Key: key}}})
+	value = resp.GetRead().GetValue()
+	return value, value != "", err
+}
+
 // useStore makes one request that needs no session.
 func (w *workload) useStore(ctx context.Context, s store) {
 	lock := w.pickLock()
