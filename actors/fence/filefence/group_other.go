@@ -4,5 +4,5 @@ package filefence
 
 import "io/fs"
 
-// copyGroup does nothing, because files have no group here.
-func copyGroup(string, fs.FileInfo) error { return nil }
+// groupOf returns -1, because files have no group here.
+func groupOf(fs.FileInfo) int { return -1 }

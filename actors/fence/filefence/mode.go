@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 
 	"github.com/leasekeeper/lkactor/actors/fence"
 	"github.com/leasekeeper/lkactor/actors/fence/internal/source"
@@ -18,7 +19,8 @@ func dirPerm(files *source.Source, name string) fs.FileMode {
 	return perm | 0o700 | (perm&0o011)<<1
 }
 
-// restrict takes from path the permissions of other accounts that perm lacks.
+// restrict takes from path the permissions of other accounts that perm lacks. A directory with the
+// setgid bit must be empty.
 func restrict(path string, perm fs.FileMode) error {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -28,7 +30,26 @@ func restrict(path string, perm fs.FileMode) error {
 	if excess == 0 {
 		return nil
 	}
+	if info.IsDir() && info.Mode()&fs.ModeSetgid != 0 {
+		// Chmod would clear the bit if this account is not in the group. A new directory inherits it.
+		if err := os.Remove(path); err != nil {
+			return err
+		}
+		return os.Mkdir(path, info.Mode().Perm()&^excess)
+	}
 	return os.Chmod(path, info.Mode()&^excess)
+}
+
+// groupOnly returns the permissions to read and enter that the group has and other accounts lack.
+func groupOnly(mode fs.FileMode) fs.FileMode { return mode &^ (mode << 3) & 0o050 }
+
+// keepGroup gives path the group of original, so that the group's permissions do not pass to another
+// group. If this account may not do that, the group gets no more than other accounts.
+func keepGroup(path string, original fs.FileInfo) error {
+	if groupOnly(original.Mode()) == 0 || os.Lchown(path, -1, groupOf(original)) == nil {
+		return nil
+	}
+	return restrict(path, 0o707|original.Mode()&0o007<<3)
 }
 
 // keepPrivate makes the new, empty output as private as the target that it will replace.
@@ -44,12 +65,46 @@ func keepPrivate(output, target string) error {
 	if !old.IsDir() {
 		perm |= (perm & 0o044) >> 2 // if output is a directory, the file's readers may enter it
 	}
-	// The group's permissions must not pass to another group.
-	group, others := perm>>3&0o7, perm&0o7
-	if group&^others&0o5 != 0 && copyGroup(output, old) != nil {
-		perm &= 0o707 | others<<3
+	if err := restrict(output, perm); err != nil {
+		return err
 	}
-	return restrict(output, perm)
+	return keepGroup(output, old)
+}
+
+// keepSourceGroup calls keepGroup for path, the new copy of the source's entry name. A parent with
+// the setgid bit prevails, because that is how a destination chooses the group of its readers.
+func keepSourceGroup(path string, files *source.Source, name string) error {
+	original, err := os.Stat(files.Path(name))
+	if err != nil || groupOnly(original.Mode()) == 0 {
+		return err
+	}
+	parent, err := os.Stat(filepath.Dir(path))
+	if err != nil || parent.Mode()&fs.ModeSetgid != 0 {
+		return err
+	}
+	return keepGroup(path, original)
+}
+
+// checkGroup returns an error if output would lock out the group that can read target.
+func checkGroup(output, target string) error {
+	current, err := os.Stat(target)
+	if err != nil || groupOnly(current.Mode())&0o040 == 0 {
+		return nil
+	}
+	next, err := os.Stat(output)
+	if err != nil {
+		return err
+	}
+	readable := fs.FileMode(0o004)
+	if groupOf(next) == groupOf(current) {
+		readable = 0o040
+	}
+	if next.Mode()&readable != 0 {
+		return nil
+	}
+	return fmt.Errorf("%w: the new version would lock out group %d, which can read the current one; give the "+
+		"source that group with chgrp and publish as a member of it, or if that is intended, first run: chmod g= %q",
+		fence.ErrInvalid, groupOf(current), target)
 }
 
 // checkReaders returns an error if a copy of files would lock out accounts that can read target.
