@@ -4,10 +4,12 @@ package run
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"os"
 	"os/signal"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -19,11 +21,13 @@ import (
 )
 
 // detach returns a session with the locks a and b and a TTL of an hour, as acquire leaves it.
-func (h *harness) detach() detachedSession {
+func (h *harness) detach() detachedSession { return h.detachWith("a", "b") }
+
+func (h *harness) detachWith(first, second string) detachedSession {
 	s, err := h.client.NewSession(h.t.Context(), "acquire",
 		client.SessionTTL(time.Hour), client.Metadata(map[string]string{cli.LockCountKey: "2"}))
 	check(h.t, err)
-	for _, lock := range []string{"a", "b"} {
+	for _, lock := range []string{first, second} {
 		_, err := s.Acquire(h.t.Context(), lock)
 		check(h.t, err)
 	}
@@ -49,6 +53,34 @@ func TestRenewExtendsOnlyAnIntactSession(t *testing.T) {
 		_, err = renew(t.Context(), h.client, shell{})
 		wantExit(t, err, cli.ExitLost, `revoked "b"`)
 		wantEqual(t, "time left", h.leasesOf(s)[0].Remaining.AsDuration(), 59*time.Minute)
+	})
+}
+
+func TestRenewInTheBackgroundWaitsForTheNoteOfARelease(t *testing.T) {
+	t.Setenv("TMPDIR", t.TempDir())
+	inBubble(t, func(t *testing.T, h *harness) {
+		outer, inner := h.detach(), h.detachWith("c", "d")
+		t.Setenv(sessionVariable, inner.id)
+		t.Setenv(shellVariable, fmt.Sprint(os.Getpid(), ".2"))
+		t.Setenv(acquiredVariable, outer.id+": "+inner.id+":")
+		sh := callingShell()
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		slow := h.dropping(func(req *pb.Request) bool {
+			if req.GetCloseSession() != nil {
+				time.Sleep(2 * time.Second)
+			}
+			return false
+		})
+		wg.Go(func() { _, _ = release(t.Context(), slow, sh) })
+		time.Sleep(time.Second)
+		_, err := inner.close(t.Context(), h.client) // as if only the response were late
+		check(t, err)
+
+		leases, err := renew(t.Context(), h.client, sh)
+		check(t, err)
+		wantEqual(t, "renewed leases", len(leases), 2)
+		time.Sleep(time.Minute) // for the retries of the slow request
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -28,9 +29,26 @@ what is left.`,
 }
 
 func renew(ctx context.Context, c *client.Client, sh shell) ([]*pb.Lease, error) {
+	for {
+		ids := sh.sessions()
+		leases, err := renewSessions(ctx, c, ids)
+		if cli.ExitCode(err) != cli.ExitLost {
+			return leases, err
+		}
+		// If renew runs in the background, the shell may have released a session meanwhile.
+		unlock := sh.lockNotes(ctx)
+		sh = callingShell()
+		unlock()
+		if slices.Equal(sh.sessions(), ids) {
+			return nil, err
+		}
+	}
+}
+
+func renewSessions(ctx context.Context, c *client.Client, ids []string) ([]*pb.Lease, error) {
 	// A job that has to stop must not extend its remaining locks, so check them all first.
 	var sessions []detachedSession
-	for _, id := range sh.sessions() {
+	for _, id := range ids {
 		s, leases, err := findSession(ctx, c, id)
 		if err == nil {
 			err = s.check(leases)

@@ -3,6 +3,7 @@
 package run
 
 import (
+	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -13,6 +14,9 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
+
+	"github.com/gofrs/flock"
 
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -49,25 +53,22 @@ func (a acquired) String() string { return " " + a.session + ":" + a.locks }
 // A shell is what the calling shell has acquired and released.
 type shell struct {
 	pid      int
-	step     string // the value of shellVariable
+	step     int // the N of shellVariable
 	acquired []acquired
-	released map[string]string // the step at which each session was released; nil if unknown
+	released map[string]int // the step at which each session was released; nil if unknown
 }
 
 func callingShell() shell {
-	step := os.Getenv(shellVariable)
-	pidText, _, _ := strings.Cut(step, ".")
-	pid, err := strconv.Atoi(pidText)
-	if err != nil {
+	var s shell
+	if _, err := fmt.Sscanf(os.Getenv(shellVariable), "%d.%d", &s.pid, &s.step); err != nil {
 		return shell{}
 	}
-	s := shell{pid: pid, step: step}
 	for entry := range strings.FieldsSeq(os.Getenv(acquiredVariable)) {
 		if session, locks, _ := strings.Cut(entry, ":"); pb.IsSessionID(session) {
 			s.acquired = append(s.acquired, acquired{session, locks})
 		}
 	}
-	s.released, _ = readReleases(pid)
+	s.released, _ = readReleases(s.pid)
 	return s
 }
 
@@ -76,13 +77,14 @@ func (s shell) sessions() []string {
 	named := os.Getenv(sessionVariable)
 	var remaining []string
 	for _, a := range s.acquired {
-		if s.released[a.session] == "" {
+		if s.released[a.session] == 0 {
 			remaining = append(remaining, a.session)
 		}
 	}
 	setByHand := len(s.acquired) == 0 || s.acquired[len(s.acquired)-1].session != named
-	// A script that sources an output again means those locks, even if it has released them.
-	sourcedAgain := s.released[named] != "" && s.released[named] != s.step
+	// A script that sources an output again means those locks, even if it has released them. A
+	// subshell in the background is instead at an earlier step than the release.
+	sourcedAgain := s.released[named] != 0 && s.released[named] < s.step
 	if setByHand || sourcedAgain || len(remaining) == 0 {
 		return []string{named}
 	}
@@ -97,7 +99,7 @@ func (s shell) obsolete(next acquired, ended map[string]bool) []acquired {
 	for _, a := range s.acquired {
 		switch {
 		case !ended[a.session]:
-		case s.released == nil || s.released[a.session] != "" || a.locks == next.locks || hasLoss:
+		case s.released == nil || s.released[a.session] != 0 || a.locks == next.locks || hasLoss:
 			entries = append(entries, a)
 		default:
 			hasLoss = true
@@ -138,8 +140,26 @@ func (s shell) noteRelease(session string) error {
 	return errors.Join(err, f.Close())
 }
 
+// lockNotes keeps out the other commands of the shell until unlock is called. It ignores errors,
+// because without the lock, a renew can only report a loss that was a release.
+func (s shell) lockNotes(ctx context.Context) (unlock func()) {
+	if len(s.acquired) < 2 {
+		return func() {}
+	}
+	dir, err := releasesDir()
+	if err != nil {
+		return func() {}
+	}
+	// A frozen command must not keep the locks held, or hide their loss.
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	l := flock.New(filepath.Join(dir, strconv.Itoa(s.pid)))
+	_, _ = l.TryLockContext(ctx, 10*time.Millisecond)
+	return func() { _ = l.Close() }
+}
+
 // readReleases returns the step at which a shell has first released each session.
-func readReleases(pid int) (map[string]string, error) {
+func readReleases(pid int) (map[string]int, error) {
 	dir, err := releasesDir()
 	if err != nil {
 		return nil, err
@@ -148,10 +168,10 @@ func readReleases(pid int) (map[string]string, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	released := make(map[string]string)
+	released := make(map[string]int)
 	for line := range strings.Lines(string(notes)) {
-		if session, step, _ := strings.Cut(strings.TrimSpace(line), " "); released[session] == "" {
-			released[session] = step
+		if session, step, _ := strings.Cut(strings.TrimSpace(line), " "); released[session] == 0 {
+			released[session], _ = strconv.Atoi(step)
 		}
 	}
 	return released, nil
