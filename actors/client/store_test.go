@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 func read(t *testing.T, c *client.Client, lock string) {
@@ -62,5 +63,27 @@ func TestHoldersOfASemaphoreDoNotFenceEachOther(t *testing.T) {
 		acquire(t, open(t, c, "second"), "a", client.Limit(2))
 		read(t, c, "a")
 		check(t, c.Write(t.Context(), "a", "counter", "1", first.Token()))
+	})
+}
+
+func TestReadFencesAfterAnotherLeaseOfTheClientHasEnded(t *testing.T) {
+	withSpy(t, func(t *testing.T, _ *spy, c *client.Client) {
+		first := acquire(t, open(t, c, "first"), "a", client.Shared())
+		acquire(t, open(t, c, "second"), "a", client.Shared())
+		check(t, first.Release(t.Context()))
+		read(t, c, "a")
+		wantError(t, c.Write(t.Context(), "a", "counter", "1", first.Token()), client.ErrStaleToken)
+	})
+}
+
+func TestReadFailsIfItCannotFence(t *testing.T) {
+	withSpy(t, func(t *testing.T, s *spy, _ *client.Client) {
+		acquire(t, open(t, s.client, "holder"), "a")
+		s.next("delete", failWith(pb.Errorf(pb.Reason_REASON_LIMIT_EXCEEDED, "injected")))
+		if _, _, err := s.client.Read(t.Context(), "a", "counter"); err == nil {
+			t.Error("Read succeeded, although an earlier holder can still write")
+		}
+		read(t, s.client, "a")
+		s.wantSent(t, "delete", "[0s 0s]")
 	})
 }
