@@ -108,16 +108,16 @@ func (s shell) obsolete(next acquired, ended map[string]bool) []acquired {
 	return entries
 }
 
-// script returns the shell commands that add next to the shell's list, and remove obsolete.
-func (next acquired) script(obsolete []acquired) string {
+// script returns the shell commands that add a to the shell's list, and remove obsolete.
+func (a acquired) script(obsolete []acquired) string {
 	var script strings.Builder
 	fmt.Fprintf(&script, "case ${%[1]s:-} in $$.*) ;; *) %[1]s=$$.0 %[2]s= ;; esac\n", shellVariable, acquiredVariable)
 	fmt.Fprintf(&script, "export %[1]s=$$.$((${%[1]s#*.} + 1))\n", shellVariable)
-	for _, a := range append(obsolete, next) {
+	for _, old := range append(obsolete, a) {
 		fmt.Fprintf(&script, "case ${%[1]s:=} in *%[2]s*) %[1]s=${%[1]s%%%%%[2]s*}${%[1]s#*%[2]s} ;; esac\n",
-			acquiredVariable, cli.ShellQuote(a.String()))
+			acquiredVariable, cli.ShellQuote(old.String()))
 	}
-	fmt.Fprintf(&script, "export %[1]s=\"$%[1]s\"%[2]s\n", acquiredVariable, cli.ShellQuote(next.String()))
+	fmt.Fprintf(&script, "export %[1]s=\"$%[1]s\"%[2]s\n", acquiredVariable, cli.ShellQuote(a.String()))
 	return script.String()
 }
 
