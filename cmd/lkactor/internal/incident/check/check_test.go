@@ -204,3 +204,33 @@ func TestOvertakingIsNotTwoHolders(t *testing.T) {
 		}
 	}
 }
+
+func TestReaderThatGotTheLockWasNotOvertaken(t *testing.T) {
+	const (
+		direct = `{"op":["acquire",0,"a","L",9,"shared"],"result":["granted",1,9]}
+{"op":["acquire",0,"b","L",9,"shared"],"result":["granted",2,9]}
+{"op":["acquire",0,"d","L",9,"shared"],"result":["granted",3,9]}
+{"op":["release",2,"a","L"],"result":"released"}
+`
+		queued = `{"op":["acquire",0,"a","L",9],"result":["granted",1,9]}
+{"op":["acquire",1,"b","L",9,"shared"],"result":["queued",1]}
+{"op":["acquire",1,"d","L",9,"shared"],"result":["queued",2]}
+{"op":["release",2,"a","L"],"result":"released"}
+`
+		inspect = `{"op":["inspect",2,"L"],` +
+			`"result":{"holders":[["b","shared",2,11],["d","shared",3,11]],"queue":[]}}` + "\n"
+		grant = `{"op":["release",3,"b","L"],"result":"released"}
+{"op":["acquire",4,"c","L",9],"result":["granted",3,13]}`
+	)
+	for _, start := range []string{
+		direct,
+		queued + inspect,
+		queued + `{"op":["renew",2,"d","L",9],"result":["renewed",3,11]}` + "\n",
+		queued + `{"op":["write",2,"L","k","v",3],"result":"ok"}` + "\n",
+	} {
+		r, err := run(t, start+grant)
+		if err != nil || len(r.Problems) != 1 || r.Problems[0].Kind != TwoHolders {
+			t.Errorf("%s\ngot %v and %v, want two holders", start+grant, r, err)
+		}
+	}
+}
