@@ -33,6 +33,7 @@ func TestServerRefusesAnotherDirectoryByAccident(t *testing.T) {
 	if port, ok := strings.CutPrefix(address, "127.0.0.1:"); ok {
 		refuses("b", "--listen localhost:"+port, "a/lkactor.data", "b/lkactor.data")
 	}
+	refuses("b", "--data .", "a/lkactor.data", "b")
 	sh.run("test ! -e b/lkactor.data", 0, "")
 
 	// Neither another address nor a server in memory affects what is remembered.
@@ -40,6 +41,10 @@ func TestServerRefusesAnotherDirectoryByAccident(t *testing.T) {
 	serves("b", "--memory", "true")
 	refuses("b", "", "a/lkactor.data", "b/lkactor.data")
 	serves("link", "", once+"false")
+
+	// A deployment points the link at the next release.
+	sh.run("rm link; ln -s b link", 0, "")
+	refuses("link", "", "a/lkactor.data", "b/lkactor.data")
 
 	// After a deliberate move, the first directory is out of date.
 	serves("a", "--data other", "true")

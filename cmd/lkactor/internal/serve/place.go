@@ -44,14 +44,33 @@ func (p place) check(dir string, isDefault bool) error {
 		return nil
 	}
 	// A relative --data with the same name is the same command in another working directory.
-	isChosen := filepath.IsAbs(dir) || !isDefault && filepath.Base(dir) != filepath.Base(last)
-	if isChosen {
+	// So may be "." or "..", which have no name of their own.
+	name := filepath.Base(filepath.Clean(dir))
+	hasNewName := name != filepath.Base(last) && name != "." && name != ".."
+	if filepath.IsAbs(dir) || !isDefault && hasNewName {
 		return nil
 	}
-	absolute, _ := filepath.Abs(dir)
+	absolute, _ := absolutePath(dir)
 	return cli.Exitf(cli.ExitConfig, "the last server at this address used another data directory, so this one "+
 		"could grant held locks and repeat --once jobs; continue with --data %s, or start a separate service "+
 		"with --data %s", cli.ShellQuote(last), cli.ShellQuote(cmp.Or(absolute, dir)))
+}
+
+// absolutePath is like [filepath.Abs], but resolves the working directory's symbolic links. A link
+// such as "current" may lead to another release's directory by the next start.
+func absolutePath(dir string) (string, error) {
+	if filepath.IsAbs(dir) {
+		return filepath.Clean(dir), nil
+	}
+	working, err := os.Getwd()
+	if err != nil {
+		return "", err
+	}
+	working, err = filepath.EvalSymlinks(working)
+	if err != nil {
+		return "", err
+	}
+	return filepath.Join(working, dir), nil
 }
 
 func isSameDir(a, b string) bool {
@@ -65,7 +84,7 @@ func (p place) remember(dir string) error {
 	if p == "" {
 		return nil
 	}
-	dir, err := filepath.Abs(dir)
+	dir, err := absolutePath(dir)
 	if err != nil {
 		return err
 	}
