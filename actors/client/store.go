@@ -2,8 +2,10 @@ package client
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -38,8 +40,8 @@ func (c *Client) Delete(ctx context.Context, lock, key string, token Token) erro
 // Read returns the last value written to a key, and whether there is one. It needs no lease.
 //
 // If the client holds the lock, other than as a semaphore, the store first accepts the lease's token,
-// so that no earlier holder can change a value after it was read. That also applies to the lease in
-// LKACTOR_SCOPE and LKACTOR_TOKEN, as under "lkactor run".
+// so that no earlier holder can change a value after it was read. That also applies to the leases
+// that the process has inherited, as from "lkactor run".
 func (c *Client) Read(ctx context.Context, lock, key string) (value string, ok bool, err error) {
 	if err := c.fenceEarlierHolders(ctx, lock); err != nil {
 		return "", false, err
@@ -84,13 +86,33 @@ type heldLock struct {
 	accepted bool // the store has seen latest
 }
 
-// newHeldLocks starts with the lease that the process has inherited, if any.
+// newHeldLocks starts with the leases that the process has inherited, if any.
 func newHeldLocks() *heldLocks {
 	h := &heldLocks{locks: make(map[string]heldLock)}
+	h.inherit([]byte(os.Getenv("LKACTOR_LEASES")), true)
 	if token, err := strconv.ParseInt(os.Getenv("LKACTOR_TOKEN"), 10, 64); err == nil {
 		h.locks[os.Getenv("LKACTOR_SCOPE")] = heldLock{leases: 1, latest: Token(token)}
 	}
 	return h
+}
+
+// inherit adds a list of leases as lkactor run writes it. It ignores an unreadable list, from which
+// the process could not take a token to write with either.
+func (h *heldLocks) inherit(list []byte, followFiles bool) {
+	var entries []struct {
+		Lock, File string
+		Token      Token `json:",string"`
+		Slot       *int
+	}
+	_ = json.Unmarshal(list, &entries)
+	for _, e := range slices.Backward(entries) { // the first entry for a lock counts
+		if e.File != "" && followFiles {
+			list, _ := os.ReadFile(e.File)
+			h.inherit(list, false)
+		} else if e.Slot == nil {
+			h.locks[e.Lock] = heldLock{leases: 1, latest: e.Token}
+		}
+	}
 }
 
 func (h *heldLocks) add(l *pb.Lease) {

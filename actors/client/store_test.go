@@ -2,6 +2,9 @@ package client_test
 
 import (
 	"context"
+	"fmt"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/leasekeeper/lkactor/actors/client"
@@ -86,4 +89,22 @@ func TestReadFailsIfItCannotFence(t *testing.T) {
 		read(t, s.client, "a")
 		s.wantSent(t, "delete", "[0s 0s]")
 	})
+}
+
+func TestReadFencesWithEachOfSeveralInheritedLeases(t *testing.T) {
+	const list = `[{"lock":"pool","token":"1","slot":0},{"lock":"a","token":"2"},{"lock":"a","token":"1"}]`
+	file := filepath.Join(t.TempDir(), "leases")
+	check(t, os.WriteFile(file, []byte(list), 0o600))
+	for _, variable := range []string{list, fmt.Sprintf(`[{"file":%q}]`, file)} {
+		t.Setenv("LKACTOR_LEASES", variable)
+		withSpy(t, func(t *testing.T, s *spy, c *client.Client) {
+			for range 2 {
+				check(t, acquire(t, open(t, c, "parent"), "a").Release(t.Context()))
+			}
+			read(t, s.client, "pool")
+			read(t, s.client, "a")
+			s.wantSent(t, "delete", "[0s]")
+			wantError(t, c.Write(t.Context(), "a", "counter", "1", 1), client.ErrStaleToken)
+		})
+	}
 }

@@ -1,5 +1,7 @@
 """A holder's read fences out the earlier holders."""
 
+import json
+
 import pytest
 from simulation import Reject
 
@@ -26,6 +28,18 @@ def test_read_fences_with_an_inherited_lease(client, monkeypatch):
         monkeypatch.setenv("LKACTOR_TOKEN", str(token))
         assert client.read("a", "counter") is None
     pytest.raises(lkactor.StaleTokenError, client.write, "a", "counter", "1", stale)
+
+
+def test_read_fences_with_each_of_several_inherited_leases(client, monkeypatch, tmp_path):
+    stale = earlier_token(client)
+    for in_file in False, True:
+        token = earlier_token(client)
+        leases = json.dumps([{"lock": "pool", "token": "1", "slot": 0}, {"lock": "a", "token": str(token)}])
+        (tmp_path / "leases").write_text(leases)
+        monkeypatch.setenv("LKACTOR_LEASES", json.dumps([{"file": str(tmp_path / "leases")}]) if in_file else leases)
+        assert client.read("a", "counter") is None
+        pytest.raises(lkactor.StaleTokenError, client.write, "a", "counter", "1", stale)
+        stale = token
 
 
 def test_holders_of_a_semaphore_do_not_fence_each_other(client):
