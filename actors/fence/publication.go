@@ -8,7 +8,8 @@ import (
 // Errors of the filefence and s3fence publishers. Test for them with errors.Is.
 var (
 	// ErrWrongScope means that the destination was first published under another scope, whose
-	// tokens are not comparable with the caller's.
+	// tokens are not comparable with the caller's. A ledger of package sqlfence returns it for work
+	// that was recorded under other locks.
 	ErrWrongScope = errors.New("the destination belongs to another lock")
 
 	// ErrUnsafeStore means that the store cannot compare and write atomically.
