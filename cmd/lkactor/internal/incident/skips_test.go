@@ -119,6 +119,26 @@ func TestExplainReplacements(t *testing.T) {
 		`1. "v7" (version 7, value x) has waited since 03:00:02, counting any requests that it replaced`)
 }
 
+func TestExplainNamesTheJobThatDidTheWork(t *testing.T) {
+	r := newRecorder(t)
+	r.acquire("slow", 0, "monday")
+	r.step(&pb.Request{Op: &pb.Request_Revoke{Revoke: &pb.RevokeRequest{Lock: "L", Token: 1, Force: true}}})
+	r.acquire("failing", 0, "monday")
+	r.acquire("waiter", 0, "monday")
+	r.markDone("monday", 1) // the last grant is not the one that records the value
+	r.close("failing")
+	r.acquire("next", 0, "tuesday")
+	r.markDone("tuesday", 3)
+	r.acquire("late", 0, "monday")
+
+	const late = `"late" was skipped, already done for monday by "slow"`
+	const record = `token 1 of "slow" recorded monday as done`
+	r.explain("", late, record, `!monday by "failing"`)
+	r.explain("--lock L", late, record)
+	r.explain("--session late", late)
+	r.explain("--session waiter", `"waiter" was skipped`, record, "!tuesday")
+}
+
 func TestExplainSkips(t *testing.T) {
 	r := newRecorder(t)
 	r.acquire("a", 0, "monday")
@@ -136,7 +156,7 @@ func TestExplainSkips(t *testing.T) {
 	r.explain("",
 		`token 1 of "a" recorded monday as done`,
 		`"b" was skipped, already done for monday, after waiting 1s`,
-		`"c" was skipped, already done for monday`+"\n",
+		`"c" was skipped, already done for monday by "a"`+"\n",
 		`!"c" queued`,
 		`already done for "<x>\u202e"`, "!\u202e",
 		`stale attempt to record sunday as done with token 1 of "a" rejected: token 2 of "d" wrote at 03:00:07`,
