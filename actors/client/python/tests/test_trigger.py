@@ -340,7 +340,7 @@ def test_django(server, owner):
     assert totals(owner) == [0, 1042]
 
 
-def test_guide_hides_the_token_table_from_alembic(postgres, owner):
+def test_guide_hides_our_tables_from_alembic(postgres, owner):
     engine = sqlalchemy.create_engine("postgresql+psycopg://", creator=lambda: psycopg.connect(postgres, user="owner"))
 
     def dropped_tables(**options):
@@ -349,6 +349,6 @@ def test_guide_hides_the_token_table_from_alembic(postgres, owner):
         return {change[1].name for change in changes if change[0] == "remove_table"}
 
     include_name = eval(re.search(r"`include_name=(.*?)`", GUIDE)[1])
-    assert dropped_tables() == {"export", "lkactor_fence"}
+    assert dropped_tables() == {"export", "lkactor_fence", "lkactor_ledger"}
     assert dropped_tables(include_name=include_name) == {"export"}
     engine.dispose()

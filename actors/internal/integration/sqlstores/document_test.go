@@ -34,7 +34,7 @@ func (h *harness) documentBlocks(prefix string, want int) (blocks []string) {
 func TestDocumentedPsqlCommands(t *testing.T) {
 	const scope = "exports/daily"
 	h := newHarness(t, postgres)
-	blocks := h.documentBlocks("psql", 2)
+	blocks := h.documentBlocks("psql -v", 2)
 	create := blocks[0]
 	write := blocks[1]
 	host, port, _ := net.SplitHostPort(h.location)
