@@ -29,7 +29,7 @@ func TestGuideNoticesAJobThatAlwaysFails(t *testing.T) {
 	check(t, err)
 	const fixedDate = "date() { echo 2026-03-01; }; "
 	probe := fixedDate + regexp.MustCompile("lkactor once list [^`]*").FindString(string(guide))
-	const job = "lkactor run --lock reports/nightly --once "
+	const job = "lkactor run --lock reports/nightly --once report-"
 	sh.run(job+"2026-02-28 -- true", 0, "")
 	sh.run(job+"2026-03-01 -- false", 1, "")
 	sh.run(probe, 1, "")

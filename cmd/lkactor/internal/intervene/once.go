@@ -22,7 +22,7 @@ func NewOnce() *cobra.Command {
 		Long: `A job with --once records its value when it has succeeded, and later jobs with
 that value are skipped. Each lock keeps its last 1,000 values.`,
 		Example: `  lkactor once list reports/daily
-  lkactor once forget reports/daily 2026-12-28`,
+  lkactor once forget reports/daily report-2026-12-28`,
 		Args: cli.ExactArgs(0, "the subcommand list, forget or clear"),
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -64,7 +64,7 @@ func newOnceForget() *cobra.Command {
 		Short: "Let a job run again for some values",
 		Long: `Remove values from the record of a lock, so that the next job with each of them
 runs. This takes the lock, so it waits for a running job or an acquire.`,
-		Example: "  lkactor once forget reports/daily 2026-12-28",
+		Example: "  lkactor once forget reports/daily report-2026-12-28",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) < 2 {
 				return errors.New("forget requires a lock and at least one value")
