@@ -56,7 +56,7 @@ def dump(self: Task, table: str) -> None:
 
 
 @app.task(autoretry_for=(OSError, *RETRY["autoretry_for"]), default_retry_delay=3, max_retries=200)
-@client.with_lock(lambda table, day: f"reports/{table}", once=lambda table, day: day, timeout=0)
+@client.with_lock(lambda table, day: f"reports/{table}", once=lambda table, day: f"report-{day}", timeout=0)
 def report(table: str, day: str) -> None:
     """Skip a duplicate of a task that has succeeded. A failure records nothing, so retries run."""
     with open(f"{table}.log") as log, open("reports.log", "a") as reports:

@@ -12,6 +12,7 @@ docs/reference/protocol.md describes the algorithm that this client implements.
 from ._client import Client as Client
 from ._decorator import current_lease as current_lease
 from ._lease import Lease as Lease
+from ._ledger import Ledger as Ledger
 from ._lock import Lock as Lock
 from ._session import Session as Session
 from ._sql import create_fence_table as create_fence_table

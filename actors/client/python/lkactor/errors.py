@@ -141,6 +141,10 @@ class StaleTokenError(Error):
     """The store has accepted a higher token and rejected this write (F1)."""
 
 
+class WrongScopeError(Error):
+    """A Ledger has recorded the job and value under other locks, so this is probably other work."""
+
+
 class PermissionDeniedError(Error):
     """A credential or certificate was rejected, or the user lacks the required role."""
 
