@@ -142,6 +142,17 @@ func TestSQLLedgerWaitsForAWriterInAnotherSlot(t *testing.T) {
 	}
 }
 
+const pythonLedgerWriter = `
+import sys, lkactor, psycopg
+dsn, value, *scopes = sys.argv[1:]
+ledger = lkactor.Ledger(psycopg.connect(dsn))
+try:
+    ran = ledger.commit("é", value, [(scope, 1) for scope in scopes], lambda cursor: None)
+    print("ran" if ran else "skipped")
+except lkactor.WrongScopeError:
+    print("refused")
+`
+
 func TestLedgersReadEachOthersRecords(t *testing.T) {
 	h := newScriptHarness(t, fenceSQL)
 	// Each writer returns "ran", "skipped", "refused" for other locks, or an error's text.
@@ -161,6 +172,16 @@ func TestLedgersReadEachOthersRecords(t *testing.T) {
 				return "ran"
 			}
 			return "skipped"
+		},
+		"Python": func(value string, scopes ...string) string {
+			args := append([]string{"-c", pythonLedgerWriter, h.dsn(h.location), value}, scopes...)
+			cmd := exec.CommandContext(h.ctx, "python3", args...)
+			cmd.Dir = "../../../client/python"
+			out, err := cmd.CombinedOutput()
+			if err != nil {
+				return fmt.Sprintf("%v: %s", err, out)
+			}
+			return strings.TrimSpace(string(out))
 		},
 		"SQL": func(value string, scopes ...string) string {
 			_, err := h.db.ExecContext(h.ctx, "SELECT lkactor_fence('"+strings.Join(scopes, "', 1), lkactor_fence('")+
