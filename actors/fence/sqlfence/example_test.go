@@ -68,3 +68,33 @@ func ExampleFence_GuardAll() {
 		log.Fatal(err)
 	}
 }
+
+// This example appends one day's orders exactly once, however often it is run or killed. It needs a
+// PostgreSQL server and a driver.
+func ExampleLedger() {
+	ctx := context.Background()
+	db, err := sql.Open("pgx", "postgres://localhost/shop")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer db.Close()
+
+	ledger := sqlfence.NewLedger(db, sqlfence.PostgreSQL)
+	if err := ledger.CreateSchema(ctx); err != nil {
+		log.Fatal(err)
+	}
+
+	// A job passes the Scope and Token of each lease that protects its writes.
+	tokens := map[string]fence.Token{"warehouse/orders": 7}
+	const day = "2026-03-01"
+	ran, err := ledger.Commit(ctx, "load-orders", day, tokens, func(tx *sql.Tx) error {
+		_, err := tx.ExecContext(ctx, `INSERT INTO order_history SELECT * FROM orders WHERE day = $1`, day)
+		return err
+	})
+	if err != nil {
+		log.Fatal(err) // running the program again is safe, even if the outcome is unknown
+	}
+	if !ran {
+		log.Print(day, " was already loaded")
+	}
+}

@@ -34,7 +34,12 @@ func (h *harness) child(job string) *exec.Cmd {
 }
 
 func runChild(args []string) {
-	jobs := map[string]func(*harness) error{"die": dieBeforeCommit, "append": appendRows}
+	jobs := map[string]func(*harness) error{
+		"die":         dieBeforeCommit,
+		"append":      appendRows,
+		"load":        loadDays,
+		"record-late": loadDaysAndRecordLate,
+	}
 	job := jobs[args[0]]
 	i := slices.IndexFunc(allBackends, func(b backend) bool { return b.name == args[1] })
 	b := allBackends[i]
@@ -46,6 +51,7 @@ func runChild(args []string) {
 	h := &harness{
 		backend: b,
 		ctx:     context.Background(),
+		db:      db,
 		fence:   sqlfence.New(db, b.dialect),
 		table:   args[3],
 	}
