@@ -97,7 +97,8 @@ func TestLedgerNeedsItsOwnCreateSchema(t *testing.T) {
 		h.ledger()
 
 		// The advice would be wrong for a table of the work.
-		if _, err = h.commit("mon", h.slot(0), script("DELETE FROM missing")); err == nil || strings.Contains(err.Error(), advice) {
+		_, err = h.commit("mon", h.slot(0), script("DELETE FROM missing"))
+		if err == nil || strings.Contains(err.Error(), advice) {
 			h.Errorf("got %v, want only the callback's error", err)
 		}
 		h.wantCommit("mon", h.slot(0), noop, true)
