@@ -1,0 +1,16 @@
+// Package graph runs tasks in the order of their dependencies, with retries, and resumes a run that
+// was interrupted. docs/guides/actors.md has a whole program.
+//
+// A run is a job named runs/NAME/ID, so the history shows a failed job unless all its tasks are
+// done. It holds the lock runs/NAME, so the runs of one graph take turns, even in several processes.
+// Each attempt of a task is a job named NAME/ID/TASK, which is nested in the run.
+//
+// To resume a run, start it again with the same ID. It skips the tasks that their [Ledger] has
+// recorded, as the job NAME/TASK with the value ID, without waiting for their locks.
+//
+// No task runs while a task after it is recorded, because that task's output would be out of date.
+// A task that lacks its own record then fails. To redo a task, therefore, delete its output and its
+// record together with those of the tasks after it.
+//
+// In an actor, call [Run] from the Func of a [job.Task], as in the example.
+package graph

@@ -1,0 +1,114 @@
+package graph
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// A node is a task during a run. While an attempt is under way, its goroutine owns the node.
+type node struct {
+	task Task
+	Result
+	index    int // in Graph.Tasks
+	children []*node
+	missing  int    // the parents that have not passed
+	after    string // the task with work whose end let it begin
+	passed   bool   // it is done, and so are all the tasks before it
+	gaveUp   bool   // it has failed, and is not to be retried
+	excused  [numExcuses]int
+}
+
+func (n *node) isJoin() bool { return n.task.Work.kind == join }
+
+// link checks g, and returns its tasks with parents before their children.
+func link(g *Graph) ([]*node, error) {
+	if g.Name == "" || g.ID == "" || strings.Contains(g.Name+g.ID, "/") {
+		return nil, fmt.Errorf("a graph needs a Name and an ID without a slash, got %q and %q", g.Name, g.ID)
+	}
+	byName := make(map[string]*node, len(g.Tasks))
+	for i, t := range g.Tasks {
+		switch {
+		case t.Name == "":
+			return nil, fmt.Errorf("the task at index %d needs a Name", i)
+		case t.Work.invalid:
+			return nil, fmt.Errorf("task %q: Commit, Checkpoint and Repeat take no empty argument", t.Name)
+		case byName[t.Name] != nil:
+			return nil, fmt.Errorf("two tasks are named %q", t.Name)
+		}
+		byName[t.Name] = &node{task: t, index: i, Result: Result{Name: t.Name, Status: NotStarted}, missing: len(t.After)}
+	}
+	var sorted []*node
+	for _, t := range g.Tasks {
+		for _, name := range t.After {
+			parent := byName[name]
+			if parent == nil {
+				return nil, fmt.Errorf("task %q comes after %q, but no task has that name", t.Name, name)
+			}
+			parent.children = append(parent.children, byName[t.Name])
+		}
+		if len(t.After) == 0 {
+			sorted = append(sorted, byName[t.Name])
+		}
+	}
+	for i := 0; i < len(sorted); i++ {
+		for _, child := range sorted[i].children {
+			if child.missing--; child.missing == 0 {
+				sorted = append(sorted, child)
+			}
+		}
+	}
+	if len(sorted) < len(g.Tasks) {
+		return nil, fmt.Errorf("the tasks have a cycle: %s", strings.Join(findCycle(g.Tasks, byName), " after "))
+	}
+	for _, n := range sorted {
+		n.missing = len(n.task.After)
+	}
+	return sorted, checkPreparations(sorted)
+}
+
+// findCycle follows the tasks that could not be sorted. Each has a parent that is one of them too.
+func findCycle(tasks []Task, byName map[string]*node) []string {
+	unsorted := func(name string) bool { return byName[name].missing > 0 }
+	name := tasks[slices.IndexFunc(tasks, func(t Task) bool { return unsorted(t.Name) })].Name
+	var path []string
+	position := map[string]int{}
+	for position[name] == 0 {
+		path = append(path, name)
+		position[name] = len(path)
+		parents := byName[name].task.After
+		name = parents[slices.IndexFunc(parents, unsorted)]
+	}
+	return append(path[position[name]-1:], name)
+}
+
+// checkPreparations enforces the rule of [Repeat] about forks, also through joins.
+func checkPreparations(sorted []*node) error {
+	leadsToRecord := make([]bool, len(sorted))
+	next := make([][]string, len(sorted)) // up to two of the tasks with work that directly follow
+	for _, n := range slices.Backward(sorted) {
+		for _, child := range n.children {
+			leadsToRecord[n.index] = leadsToRecord[n.index] || leadsToRecord[child.index] || child.task.Work.done != nil
+			if child.isJoin() {
+				next[n.index] = addNames(next[n.index], 2, next[child.index]...)
+			} else {
+				next[n.index] = addNames(next[n.index], 2, child.Name)
+			}
+		}
+		if fork := next[n.index]; n.task.Work.kind == repeat && leadsToRecord[n.index] && len(fork) > 1 {
+			return fmt.Errorf("both %q and %q come after %q, so it needs a record too; use Commit or Checkpoint",
+				fork[0], fork[1], n.Name)
+		}
+	}
+	return nil
+}
+
+// addNames appends the names that list lacks, until it has limit names.
+func addNames(list []string, limit int, names ...string) []string {
+	for _, name := range names {
+		if len(list) < limit && !slices.Contains(list, name) {
+			list = append(list, name)
+		}
+	}
+	return list
+}

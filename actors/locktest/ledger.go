@@ -1,0 +1,103 @@
+package locktest
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/leasekeeper/lkactor/actors/fence"
+	"github.com/leasekeeper/lkactor/actors/internal/scopes"
+)
+
+// A Ledger is like that of package sqlfence, but keeps its records in memory, so that a graph can
+// run on the fake clock. Tx is the type of the transactions that its work receives. The zero value
+// is ready to use, and passes the zero Tx. A Ledger is safe for concurrent use.
+//
+// Its transactions do not wait for each other. Instead, it checks the tokens and the record again
+// when one commits.
+type Ledger[Tx any] struct {
+	// Begin, if not nil, returns the transaction for a call of the work.
+	Begin func() Tx
+	// OnCommit, if not nil, applies a transaction together with its record. It must not block or
+	// call the Ledger.
+	OnCommit func(job, value string, tx Tx)
+
+	mu       sync.Mutex
+	accepted map[string]fence.Token
+	records  map[[2]string][]string // the locks, by job and value
+}
+
+// Done reports whether job has been committed for value.
+func (l *Ledger[Tx]) Done(ctx context.Context, job, value string) (bool, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.records[[2]string{job, value}] != nil, ctx.Err()
+}
+
+// Commit calls fn and records it, unless job has been committed for value. It reports whether this
+// call has committed the work.
+func (l *Ledger[Tx]) Commit(
+	ctx context.Context, job, value string, tokens map[string]fence.Token, fn func(Tx) error,
+) (ran bool, err error) {
+	if len(tokens) == 0 {
+		return false, fmt.Errorf("locktest: %w: no tokens to check", fence.ErrInvalid)
+	}
+	key := [2]string{job, value}
+	l.mu.Lock()
+	done, err := l.check(ctx, key, tokens)
+	l.mu.Unlock()
+	if done || err != nil {
+		return false, err
+	}
+
+	var tx Tx
+	if l.Begin != nil {
+		tx = l.Begin()
+	}
+	if err := fn(tx); err != nil {
+		return false, err
+	}
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if done, err := l.check(ctx, key, tokens); done || err != nil {
+		return false, err
+	}
+	l.records[key] = scopes.Locks(tokens)
+	if l.OnCommit != nil {
+		l.OnCommit(job, value, tx)
+	}
+	return true, nil
+}
+
+// Forget deletes a record, as you would to repeat the work.
+func (l *Ledger[Tx]) Forget(job, value string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.records, [2]string{job, value})
+}
+
+// check accepts the tokens, and reports whether the work is done. The caller must hold mu.
+func (l *Ledger[Tx]) check(ctx context.Context, key [2]string, tokens map[string]fence.Token) (done bool, err error) {
+	if ctx.Err() != nil {
+		return false, context.Cause(ctx)
+	}
+	if l.records == nil {
+		l.accepted = make(map[string]fence.Token)
+		l.records = make(map[[2]string][]string)
+	}
+	for scope, token := range tokens {
+		if accepted := l.accepted[scope]; token < accepted {
+			return false, &fence.StaleTokenError{Scope: scope, Token: token, Accepted: accepted}
+		}
+	}
+	recorded := l.records[key]
+	if locks := scopes.Locks(tokens); recorded != nil && !slices.Equal(recorded, locks) {
+		return false, fmt.Errorf("locktest: %w: %q was done for %q under the locks %q, not %q",
+			fence.ErrWrongScope, key[0], key[1], recorded, locks)
+	}
+	maps.Copy(l.accepted, tokens)
+	return recorded != nil, nil
+}
