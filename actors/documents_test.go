@@ -96,7 +96,7 @@ func TestSourcesNameExistingDocuments(t *testing.T) {
 	}
 }
 
-func TestReadmeQuotesTheJobExample(t *testing.T) {
+func TestReadmeQuotesTheScheduler(t *testing.T) {
 	_, code, found := strings.Cut(read(t, "README.md"), "```go\n")
 	code, _, _ = strings.Cut(code, "```")
 	// In the example, the code is inside a function.
@@ -104,7 +104,7 @@ func TestReadmeQuotesTheJobExample(t *testing.T) {
 	for line := range strings.Lines(code) {
 		indented += "\t" + line
 	}
-	const example = "actors/job/example_test.go"
+	const example = "docs/examples/graph/warehouse.go"
 	if !found || !strings.Contains(read(t, example), indented) {
 		t.Errorf("the README's Go code is not in %s", example)
 	}

@@ -5,6 +5,7 @@ package main
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log"
@@ -104,7 +105,7 @@ func TestSecondSignalEndsAStuckProgram(t *testing.T) {
 func Example_record() {
 	var s scheduler
 	s.record(&job.Done{Name: "a", Result: client.Result{Skipped: true}})
-	s.record(&job.Done{Name: "b", Err: errDiskFull, Result: client.Result{Started: true}})
+	s.record(&job.Done{Name: "b", Err: errors.New("disk full"), Result: client.Result{Started: true}})
 	// Output:
 	// a was skipped, because it had already succeeded
 	// b failed: disk full

@@ -1,15 +1,21 @@
-// Command graph runs a dependency graph whose tasks write to the database in DATABASE_URL.
+// Command graph loads the last three days of a small warehouse, each exactly once. It uses the
+// PostgreSQL database in DATABASE_URL, or else the SQLite file warehouse.db.
 package main
 
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"log"
 	"os"
+	"os/signal"
+	"syscall"
+	"time"
+	_ "time/tzdata" // for machines without time zones
 
 	"github.com/asynkron/protoactor-go/actor"
 	_ "github.com/jackc/pgx/v5/stdlib"
-	"golang.org/x/sync/errgroup"
+	_ "modernc.org/sqlite"
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
@@ -17,41 +23,41 @@ import (
 )
 
 func main() {
-	if err := schedule(context.Background(), os.Getenv("DATABASE_URL")); err != nil {
+	system := actor.NewActorSystem()
+	engine, err := actors.Start(system, actors.Config{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	if err := errors.Join(run(system, engine.Client(), 3), engine.Stop(context.Background())); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func schedule(ctx context.Context, databaseURL string) error {
-	engine, err := actors.Start(actor.NewActorSystem(), actors.Config{})
-	if err != nil {
-		return err
-	}
-	defer func() { _ = engine.Stop(ctx) }()
+func run(system *actor.ActorSystem, c *client.Client, days int) error {
+	drain, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
+	defer stop()
+	context.AfterFunc(drain, stop) // a second signal ends the program, and the next start resumes
 
-	db, err := sql.Open("pgx", databaseURL)
+	driver, dialect, url := "pgx", sqlfence.PostgreSQL, os.Getenv("DATABASE_URL")
+	if url == "" {
+		driver, dialect, url = "sqlite", sqlfence.SQLite, "warehouse.db?_pragma=busy_timeout(60000)&_pragma=journal_mode(WAL)"
+	}
+	db, err := sql.Open(driver, url)
 	if err != nil {
 		return err
 	}
 	defer db.Close()
-	store := sqlfence.New(db, sqlfence.PostgreSQL)
-	if err := store.CreateSchema(ctx); err != nil {
+	ledger := sqlfence.NewLedger(db, dialect)
+	if err := ledger.CreateSchema(drain); err != nil {
+		return err
+	}
+	if _, err := db.ExecContext(drain, schema); err != nil {
 		return err
 	}
 
-	// build starts a task that replaces a table with the result of a query.
-	build := func(table, query string, after ...*errgroup.Group) *errgroup.Group {
-		work := func(ctx context.Context, l *client.Lease) error {
-			log.Println("building", table, "with token", l.Token())
-			return store.Guard(ctx, l.Scope(), l.Token(), func(tx *sql.Tx) error {
-				_, err := tx.ExecContext(ctx, "DROP TABLE IF EXISTS "+table+"; CREATE TABLE "+table+" AS "+query)
-				return err
-			})
-		}
-		return start(ctx, engine.Client(), "tables/"+table, work, after...)
+	zone, err := time.LoadLocation("Europe/Berlin")
+	if err != nil {
+		return err
 	}
-	sales := build("demo_sales", "SELECT 1050 AS amount")
-	refunds := build("demo_refunds", "SELECT 8 AS amount")
-	report := build("demo_report", "SELECT s.amount - r.amount AS total FROM demo_sales s, demo_refunds r", sales, refunds)
-	return report.Wait()
+	return schedule(drain, system, c, ledger, lastDays(time.Now().In(zone), days))
 }
