@@ -8,7 +8,7 @@ from contextlib import closing
 from typing import Any
 
 from ._lease import Lease
-from ._sql import create_fence_table, guard, is_sqlite, scope_and_token, synchronized, unfenced
+from ._sql import create_fence_table, guard, is_sqlite, scope_and_token, sqlite_reader, synchronized, unfenced
 from .errors import Error, OutcomeUnknownError, WrongScopeError
 
 _MAX_NAME_BYTES = 1024
@@ -60,8 +60,7 @@ class Ledger:
         """
         _check_key(job, value)
         try:
-            with unfenced(self._connection):
-                record = self._read(job, value)
+            record = self._read_committed(job, value)
         except Exception as e:
             _raise_with_remedy(e)
             raise
@@ -130,6 +129,16 @@ class Ledger:
                 "its own job name, or after renaming a lock, set the column locks of lkactor_ledger to NULL"
             )
         return False
+
+    def _read_committed(self, job: str, value: str) -> tuple[bool, str | None] | None:
+        """Read a row without committing or discarding any of the caller's writes."""
+        if not is_sqlite(self._connection) or getattr(self._connection, "autocommit", None) is not False:
+            with unfenced(self._connection):  # refuses a connection that is in a transaction
+                return self._read(job, value)
+        # This connection is always in a transaction, which may have writes. A read in it would keep
+        # its lock and snapshot until the caller commits, and so block or miss other processes.
+        with sqlite_reader(self._connection) as reader:
+            return Ledger(reader)._read(job, value)
 
     def _read(self, job: str, value: str) -> tuple[bool, str | None] | None:
         """Return whether a row is finished, and its locks. Return None if there is no row."""

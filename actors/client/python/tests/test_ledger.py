@@ -93,6 +93,12 @@ def test_work_commits_once_for_each_job_and_value(db):
     assert len(db.loads()) == len(keys)
 
 
+def test_done_neither_blocks_nor_misses_another_connection(db):
+    assert not db.ledger.done("load", "mon")
+    db.sql("INSERT INTO lkactor_ledger (job, value, done_at) VALUES ('load', 'mon', CURRENT_TIMESTAMP)")
+    assert db.ledger.done("load", "mon")
+
+
 def test_skip_checks_and_records_the_token(db):
     db.ledger.commit("load", "mon", A, load)
     assert not db.ledger.commit("load", "mon", ("a", 2), never)
@@ -285,6 +291,22 @@ def test_writer_in_another_slot_cannot_pass_on_sqlite(tmp_path):
         first.create_schema()
         assert first.commit("load", "mon", ("pool#0", 1), work)
         assert not second.commit("load", "mon", ("pool#1", 1), never)
+
+
+@pytest.mark.skipif(sys.version_info < (3, 12), reason="sqlite3 has no autocommit attribute")
+@pytest.mark.parametrize("setting", ["journal_mode=DELETE", "journal_mode=WAL", "locking_mode=EXCLUSIVE", "memory"])
+def test_done_neither_commits_nor_discards_pending_writes(tmp_path, setting):
+    with closing(sqlite3.connect(":memory:" if setting == "memory" else tmp_path / "db")) as conn:
+        conn.executescript(f"PRAGMA {setting}; CREATE TABLE loads (day int)")
+        conn.autocommit = False
+        ledger = lkactor.Ledger(conn)
+        ledger.create_schema()
+        ledger.commit("load", "mon", A, load)
+        load(conn)
+        assert ledger.done("load", "mon")
+        assert conn.execute("SELECT count(*) FROM loads").fetchall() == [(2,)]
+        conn.rollback()
+        assert conn.execute("SELECT count(*) FROM loads").fetchall() == [(1,)]
 
 
 # Each worker starts over at day 0, in the other slot, and is killed soon after its first new day.
