@@ -8,7 +8,7 @@ from contextlib import closing
 from typing import Any
 
 from ._lease import Lease
-from ._sql import create_fence_table, guard, is_sqlite, scope_and_token, sqlite_reader, synchronized, unfenced
+from ._sql import create_fence_table, execute, guard, is_sqlite, scope_and_token, sqlite_reader, synchronized, unfenced
 from .errors import Error, OutcomeUnknownError, WrongScopeError
 
 _MAX_NAME_BYTES = 1024
@@ -50,7 +50,7 @@ class Ledger:
         """Create lkactor_fence and lkactor_ledger unless they exist. Jobs may do so concurrently."""
         create_fence_table(self._connection)
         with unfenced(self._connection) as cursor:
-            cursor.execute(_SQLITE_SCHEMA if is_sqlite(self._connection) else _POSTGRESQL_SCHEMA)
+            execute(cursor, _SQLITE_SCHEMA if is_sqlite(self._connection) else _POSTGRESQL_SCHEMA)
 
     def done(self, job: str, value: str) -> bool:
         """Report whether job has been committed for value.
@@ -160,7 +160,7 @@ class Ledger:
         if is_sqlite(self._connection):
             statement = statement.replace("%s", "?")
         with synchronized(self._connection):  # a pipeline would otherwise delay the error and rowcount
-            cursor.execute(statement, parameters)
+            execute(cursor, statement, parameters)
 
 
 def _check_key(job: object, value: object) -> None:

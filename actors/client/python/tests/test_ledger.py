@@ -184,6 +184,17 @@ def test_role_with_its_own_schema_shares_the_table_and_needs_three_grants(url, d
         assert ledger.commit("load", "mon", A, lambda cursor: None)
 
 
+@pytest.mark.parametrize("autocommit", [False, True])
+def test_no_statement_is_prepared_because_a_pooler_would_mix_them_up(url, autocommit):
+    with psycopg.connect(url, autocommit=autocommit, prepare_threshold=1) as conn:
+        ledger = lkactor.Ledger(conn)
+        for day in "aabb":
+            ledger.create_schema()
+            ledger.commit("load", day, A, lambda cursor: None)
+            assert ledger.done("load", day)
+        assert conn.execute("SELECT statement FROM pg_prepared_statements").fetchall() == []
+
+
 def generator(cursor):
     yield
 
