@@ -65,6 +65,34 @@ func TestExplainReadsTheLastDayFromTheService(t *testing.T) {
 	sh.run("lkactor explain lkactor.data --server "+address, 64, "--server: cannot be combined with a LOG")
 }
 
+// skippedJobs has the commands with which "first" makes "waiter" skip, and "late" an hour later. Its
+// argument is the time at which they begin.
+const skippedJobs = `{"tick":{"wallTime":%q}}
+{"newSessionId":"a","request":{"openSession":{"name":"first"}}}
+{"request":{"acquire":{"sessionId":"a","seq":"1","lock":"L","once":"mon"}}}
+{"newSessionId":"b","request":{"openSession":{"name":"waiter"}}}
+{"request":{"acquire":{"sessionId":"b","seq":"1","lock":"L","once":"mon"}}}
+{"request":{"markDone":{"lock":"L","once":"mon","token":"1"}}}
+{"request":{"closeSession":{"sessionId":"a"}}}
+{"request":{"closeSession":{"sessionId":"b"}}}
+{"time":"3600000000000","newSessionId":"c","request":{"openSession":{"name":"late"}}}
+{"time":"3600000000000","request":{"acquire":{"sessionId":"c","seq":"1","lock":"L","once":"mon"}}}
+`
+
+func TestExplainAsksTheServiceWhoDidTheWork(t *testing.T) {
+	t.Parallel()
+	sh := newShell(t)
+	sh.serve("--history=false")
+	start := time.Now().Add(-3 * time.Hour).Format(time.RFC3339)
+	check(t, record(filepath.Join(sh.dir, "recorded"), fmt.Sprintf(skippedJobs, start)))
+	sh.adoptHistory("recorded", "lkactor.data")
+
+	for _, flags := range []string{"", "--lock L", "--session late", "--session late --from 150m"} {
+		sh.run("lkactor explain "+flags, 0, `"late" was skipped, already done for mon by "first"`)
+	}
+	sh.run("lkactor explain --session waiter", 0, `"waiter" was skipped.*\n.* of "first" recorded mon as done`)
+}
+
 func TestExplainGivesNoAllClearAfterTheServiceStoppedRecording(t *testing.T) {
 	t.Parallel()
 	sh := newShell(t)
