@@ -29,7 +29,8 @@ WRITE = "UPDATE export SET total = 1"
 
 
 def example(text):
-    (code,) = (code for code in re.findall(r"```\w*\n(.*?)```", GUIDE, re.DOTALL) if text in code)
+    blocks = re.findall(r"```(\w*\n(.*?))```", GUIDE, re.DOTALL)
+    (code,) = (code for with_language, code in blocks if text in with_language)
     return code
 
 
@@ -241,7 +242,7 @@ def test_concurrent_installations_take_turns(postgres, owner):
 
 
 def test_migration_of_the_guide(owner):
-    migration = ["BEGIN", example("INSERT INTO lkactor_fence"), WRITE, "COMMIT"]
+    migration = ["BEGIN", example("sql\nINSERT INTO lkactor_fence"), WRITE, "COMMIT"]
     assert failures(owner, *migration, STALE, FENCE) == []  # before any job has run
     assert failures(owner, *migration, WRITE, STALE, FENCE) == ["LK002", "LK001"]
 

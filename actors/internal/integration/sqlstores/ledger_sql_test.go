@@ -142,6 +142,36 @@ func TestSQLLedgerWaitsForAWriterInAnotherSlot(t *testing.T) {
 	}
 }
 
+func TestSQLLedgerKeepsUnrelatedSerializableJobsApart(t *testing.T) {
+	h := newScriptHarness(t, fenceSQL)
+	// In the second round, job 0 is skipped and the others have new work.
+	for round := range 2 {
+		jobs := make([]*sql.Tx, 4)
+		done := make([]bool, len(jobs))
+		for i := range jobs {
+			tx, err := h.db.BeginTx(h.ctx, &sql.TxOptions{Isolation: sql.LevelSerializable})
+			h.check(err)
+			defer func() { _ = tx.Rollback() }()
+			jobs[i] = tx
+			_, err = tx.Exec("SELECT lkactor_fence($1, 1)", fmt.Sprint(i))
+			h.check(err)
+			h.check(tx.QueryRow("SELECT lkactor_done($1, $2)", fmt.Sprint(i), fmt.Sprint(i*round)).Scan(&done[i]))
+			if want := round == 1 && i == 0; done[i] != want {
+				t.Fatalf("job %d in round %d: got done = %t, want %t", i, round, done[i], want)
+			}
+		}
+		for i, tx := range jobs {
+			if !done[i] {
+				_, err := tx.Exec("SELECT lkactor_record($1, $2)", fmt.Sprint(i), fmt.Sprint(i*round))
+				h.check(err)
+			}
+		}
+		for _, tx := range jobs {
+			h.check(tx.Commit())
+		}
+	}
+}
+
 const pythonLedgerWriter = `
 import sys, lkactor, psycopg
 dsn, value, *scopes = sys.argv[1:]
@@ -269,7 +299,12 @@ func TestDocumentedLedgerScript(t *testing.T) {
 	load("exports/daily", "2026-03-02", 0, "already done", "1")
 	load("other", "2026-03-02", 3, "under the locks", "1")
 
-	h.exec(h.documentBlocks("INSERT INTO lkactor_fence", 1)[0] + h.documentBlocks("DELETE FROM export", 1)[0])
+	// Unlike a driver, psql commits each statement separately unless the text has BEGIN.
+	repeat := exec.CommandContext(h.ctx, "psql", "-X", "-v", "ON_ERROR_STOP=1", h.dsn(h.location))
+	repeat.Stdin = strings.NewReader(h.documentBlocks("BEGIN;", 1)[0])
+	if out, err := repeat.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
 	load("exports/daily", "2026-03-02", 0, "INSERT", "1")
 
 	h.exec(h.documentBlocks("INSERT INTO lkactor_ledger", 1)[0])
