@@ -120,7 +120,7 @@ def test_other_locks_are_refused_but_other_slots_are_not(db):
     db.ledger.commit("load", "mon", [("pool#0", 1), ("é", 1), ("pool#1", 1)], load)
     assert db.sql("SELECT locks FROM lkactor_ledger") == ['["pool","é"]']
     assert not db.ledger.commit("load", "mon", (("é", 1), ("pool#12", 1)), never)
-    for leases in A, ("é", 1), [("é", 1), ("pool", 1), A]:
+    for leases in A, ("é", 1), [("é", 1), ("po#1ol", 1)], [("é", 1), ("pool", 1), A]:
         pytest.raises(lkactor.WrongScopeError, db.ledger.commit, "load", "mon", leases, never).match("own job name")
 
 

@@ -241,6 +241,15 @@ func TestLedgersReadEachOthersRecords(t *testing.T) {
 	}
 }
 
+func TestGoComparesHandWrittenLocksAsASet(t *testing.T) {
+	h := newScriptHarness(t, fenceSQL)
+	h.exec(`INSERT INTO lkactor_ledger VALUES ('load', 'mon', now(), '["b", "a", "b"]')`)
+	ran, err := h.ledger().Commit(h.ctx, "load", "mon", map[string]fence.Token{"a": 1, "b": 1}, noop)
+	if ran || err != nil {
+		t.Errorf("got %t, %v, want a skip", ran, err)
+	}
+}
+
 func TestInstallationOverAnOlderOneKeepsTokensAndRecords(t *testing.T) {
 	h := newScriptHarness(t, "testdata/fence-without-ledger.sql")
 	h.exec("SELECT lkactor_fence('lock' || n, n) FROM generate_series(1, 100) AS n")
