@@ -12,7 +12,6 @@ import (
 	"runtime/metrics"
 	"slices"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -296,10 +295,4 @@ func measureUsage(f, sample func()) (u usage) {
 			return u
 		}
 	}
-}
-
-func processCPU() time.Duration {
-	var r syscall.Rusage
-	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &r) // it fails only for invalid arguments
-	return time.Duration(r.Utime.Nano() + r.Stime.Nano())
 }

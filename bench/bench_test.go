@@ -16,9 +16,9 @@ import (
 // The default is below smallBurst, because a burst without a limit is slow on a cluster.
 var clusterBurst = flag.Int("cluster-burst", 200, "number of jobs in BenchmarkDeadlocks on three members")
 
-// BenchmarkDAG measures a scheduler whose jobs depend on each other. Each reads some tables, writes
-// another and needs a connection from a pool. Some discover one more table, and so can deadlock. An
-// op is a whole job.
+// BenchmarkDAG measures package graph with jobs that depend on each other. Each reads some tables,
+// writes another and needs a connection from a pool. Some discover one more table, and so can
+// deadlock. An op is a whole job.
 func BenchmarkDAG(b *testing.B) {
 	jobs := cmp.Or(*jobsFlag, dagJobs)
 	if jobs < 1 {
@@ -29,7 +29,10 @@ func BenchmarkDAG(b *testing.B) {
 			s := store.start(b)
 			var sum totals
 			for seed := uint64(0); b.Loop(); seed++ {
-				s.runDAG(b, newDAG(jobs, dagTables, seed), &sum)
+				// A run has one client, and the leader's is faster than the others.
+				for _, c := range s.clients {
+					runDAG(b, c, newDAG(jobs, dagTables, seed), &sum)
+				}
 			}
 			sum.report(b)
 		})

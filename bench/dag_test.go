@@ -3,6 +3,7 @@ package bench_test
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"regexp"
 	"slices"
@@ -15,13 +16,14 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/graph"
 	"github.com/leasekeeper/lkactor/actors/job"
 )
 
 const (
 	dagJobs    = 2000
 	dagTables  = 200
-	dagRunning = 32 // jobs that run at once
+	dagRunning = 32 // jobs that wait for locks or work at once
 
 	// Each job depends on dagDependencies jobs of the previous layer.
 	dagLayers       = 10
@@ -45,6 +47,7 @@ type dagJob struct {
 	inputs     []string
 	output     string
 	discovered string // if set, a second table to write, which is not among the task's locks
+	calls      int    // of its work
 	finished   atomic.Bool
 }
 
@@ -87,20 +90,21 @@ func newDAG(jobs, tables int, seed uint64) []*dagJob {
 	return dag
 }
 
-func (j *dagJob) step(w *warehouse) *step {
+func (j *dagJob) task(w *warehouse) graph.Task {
 	locks := []client.Claim{client.Lock(j.output), client.Lock(pool, client.Limit(connections))}
 	for _, table := range j.inputs {
 		locks = append(locks, client.Lock(table, client.Shared()))
 	}
-	run := func(ctx context.Context, g *client.Group) error { return j.run(ctx, g, w) }
-	s := &step{task: job.Task{Name: j.name, Locks: locks, Func: run}}
+	run := func(ctx context.Context, a graph.Attempt) error { return j.run(ctx, a.Group, w) }
+	task := graph.Task{Name: j.name, Locks: locks, Work: graph.Repeat(run)}
 	for _, dependency := range j.after {
-		s.after = append(s.after, dependency.name)
+		task.After = append(task.After, dependency.name)
 	}
-	return s
+	return task
 }
 
 func (j *dagJob) run(ctx context.Context, g *client.Group, w *warehouse) error {
+	j.calls++
 	for _, dependency := range j.after {
 		if !dependency.finished.Load() {
 			return fmt.Errorf("started before %s had finished", dependency.name)
@@ -147,24 +151,28 @@ func (w *warehouse) enter(name string, readOnly bool) (leave func(), err error) 
 	return nil, fmt.Errorf("another job is using %s", name)
 }
 
-func stepsOf(dag []*dagJob) []*step {
-	w := new(warehouse)
-	var steps []*step
+func graphOf(dag []*dagJob, w *warehouse) graph.Graph {
+	g := graph.Graph{Name: "dag", ID: "1", Parallel: dagRunning, Logger: slog.New(slog.DiscardHandler)}
 	for _, j := range dag {
-		steps = append(steps, j.step(w))
+		g.Tasks = append(g.Tasks, j.task(w))
 	}
-	return steps
+	return g
 }
 
 // runDAG fails unless every job runs once, after its dependencies and without an overlap.
-func (s *service) runDAG(tb testing.TB, dag []*dagJob, sum *totals) {
-	if err := s.run(stepsOf(dag), dagRunning, sum); err != nil {
-		tb.Fatal(err)
-	}
+func runDAG(tb testing.TB, c *client.Client, dag []*dagJob, sum *totals) {
+	g := graphOf(dag, new(warehouse))
+	sum.measure(func() {
+		if _, err := graph.Run(tb.Context(), c, g); err != nil {
+			tb.Fatal(err)
+		}
+	})
 	for _, j := range dag {
 		if !j.finished.Load() {
 			tb.Fatalf("%s did not finish", j.name)
 		}
+		sum.jobs++
+		sum.aborts += j.calls - 1
 	}
 }
 
@@ -181,7 +189,7 @@ func TestDAGFinishes(t *testing.T) {
 	for _, store := range stores {
 		t.Run(store.name, func(t *testing.T) {
 			t.Parallel()
-			store.start(t).runDAG(t, newDAG(100, 20, 0), new(totals))
+			runDAG(t, store.start(t).clients[0], newDAG(100, 20, 0), new(totals))
 		})
 	}
 }
@@ -197,30 +205,50 @@ func (c *countingTransport) RoundTrip(ctx context.Context, req *client.Request) 
 	return c.Transport.RoundTrip(ctx, req)
 }
 
-// A job opens a session, sends one acquire and closes the session. Some poll, or discover a lock.
-func TestDAGNeedsFewRequests(t *testing.T) {
+// checkRequestsPerJob fails if run needs more than limit requests for each job of a DAG.
+func checkRequestsPerJob(t *testing.T, limit float64, run func(*testing.T, *service, []*dagJob)) {
 	synctest.Test(t, func(t *testing.T) {
 		system := newSystem(t)
 		counter := &countingTransport{Transport: startEngine(t, system, actors.Config{}).Transport()}
 		c := client.New(counter)
 		defer c.Close()
-		s := &service{system: system, clients: []*client.Client{c}}
-		s.runDAG(t, newDAG(dagJobs, dagTables, 0), new(totals))
+		run(t, &service{system: system, clients: []*client.Client{c}}, newDAG(dagJobs, dagTables, 0))
 		perJob := float64(counter.requests.Load()) / dagJobs
 		t.Logf("%.2f requests per job", perJob)
-		if perJob > 3.4 {
-			t.Error("want at most 3.4")
+		if perJob > limit {
+			t.Errorf("want at most %v", limit)
 		}
 	})
 }
 
+// A job opens a session, sends one acquire and closes the session. Some poll, or discover a lock.
+func TestJobsNeedFewRequests(t *testing.T) {
+	checkRequestsPerJob(t, 3.4, func(t *testing.T, s *service, dag []*dagJob) {
+		w := new(warehouse)
+		var tasks []job.Task
+		for _, j := range dag {
+			j.after = nil
+			run := func(ctx context.Context, g *client.Group) error { return j.run(ctx, g, w) }
+			tasks = append(tasks, job.Task{Name: j.name, Locks: j.task(w).Locks, Func: run})
+		}
+		s.runJobs(t, tasks, dagRunning, new(totals))
+	})
+}
+
+// A task is nested in its run's job. If it has to wait, it needs two more requests than a job, to
+// make sure that it is not waiting for the run: a first poll that returns immediately, and a lookup
+// of the run's session.
+func TestDAGNeedsFewRequests(t *testing.T) {
+	checkRequestsPerJob(t, 5.4, func(t *testing.T, s *service, dag []*dagJob) {
+		runDAG(t, s.clients[0], dag, new(totals))
+	})
+}
+
 func TestDAGChecksDependencies(t *testing.T) {
-	steps := stepsOf(newDAG(100, 20, 0))
-	slices.Reverse(steps)
-	for _, step := range steps {
-		step.after = nil
-	}
-	err := startInMemory(t).run(steps, 1, new(totals))
+	dag := newDAG(100, 20, 0)
+	g := graphOf(dag[len(dag)-1:], new(warehouse))
+	g.Tasks[0].After = nil
+	_, err := graph.Run(t.Context(), startInMemory(t).clients[0], g)
 	if err == nil || !strings.Contains(err.Error(), "started before") {
 		t.Errorf("got error %v, want a job that started too early", err)
 	}
@@ -243,7 +271,7 @@ func TestDAGChecksOverlaps(t *testing.T) {
 			t.Fatal(err)
 		}
 		j := &dagJob{name: "job", inputs: []string{"tables/in"}, output: "tables/out", discovered: "tables/late"}
-		err := startInMemory(t).run([]*step{j.step(w)}, 1, new(totals))
+		_, err := graph.Run(t.Context(), startInMemory(t).clients[0], graphOf([]*dagJob{j}, w))
 		if (err != nil) != test.wantErr {
 			t.Errorf("%+v: got error %v", test, err)
 		}

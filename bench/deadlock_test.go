@@ -7,6 +7,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/asynkron/protoactor-go/actor"
+
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/job"
 )
@@ -61,15 +63,31 @@ func (s *service) runBurst(tb testing.TB, b burst, seed uint64, sum *totals) {
 	if b.limit == countLimit {
 		maxRunning = burstRunning
 	}
-	if err := s.run(b.steps(seed), maxRunning, sum); err != nil {
-		tb.Fatal(err)
-	}
+	s.runJobs(tb, b.tasks(seed), maxRunning, sum)
 }
 
-func (b burst) steps(seed uint64) []*step {
+// runJobs runs the tasks as actors, at most maxRunning at a time, and fails unless all succeed.
+func (s *service) runJobs(tb testing.TB, tasks []job.Task, maxRunning int, sum *totals) {
+	results := make(chan *job.Done, len(tasks))
+	sched := &cappedScheduler{clients: s.clients, room: maxRunning, pending: tasks, results: results}
+	sum.measure(func() {
+		pid := s.system.Root.Spawn(actor.PropsFromFunc(sched.Receive))
+		defer s.system.Root.Stop(pid)
+		for range tasks {
+			done := <-results
+			if done.Err != nil {
+				tb.Fatalf("%s: %v", done.Name, done.Err)
+			}
+			sum.jobs++
+			sum.aborts += done.Attempts - 1
+		}
+	})
+}
+
+func (b burst) tasks(seed uint64) []job.Task {
 	random := rand.New(rand.NewPCG(seed, 0))
-	steps := make([]*step, b.jobs)
-	for i := range steps {
+	tasks := make([]job.Task, b.jobs)
+	for i := range tasks {
 		locks := random.Perm(burstLocks)[:1+random.IntN(maxLocksPerJob)]
 		if b.inNameOrder {
 			slices.Sort(locks)
@@ -86,9 +104,9 @@ func (b burst) steps(seed uint64) []*step {
 		if b.limit == semaphoreLimit {
 			task.Locks = []client.Claim{client.Lock("admission", client.Limit(burstRunning))}
 		}
-		steps[i] = &step{task: task}
+		tasks[i] = task
 	}
-	return steps
+	return tasks
 }
 
 func TestBurstsFinish(t *testing.T) {

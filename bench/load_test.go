@@ -235,8 +235,8 @@ func (w workload) run(t *testing.T) figures {
 		// The bubble must outlast the goroutine that throttles Proto.Actor's log of dead letters.
 		t.Cleanup(func() { time.Sleep(time.Minute) })
 		s := startInMemory(t)
-		results := make(chan error, len(jobs))
-		sched := &cappedScheduler{client: s.clients[0], room: w.maxSpawned(), results: results}
+		results := make(chan *job.Done, len(jobs))
+		sched := &cappedScheduler{clients: s.clients, room: w.maxSpawned(), results: results}
 		pid := s.system.Root.Spawn(actor.PropsFromFunc(sched.Receive))
 		defer s.system.Root.Stop(pid)
 
@@ -247,8 +247,8 @@ func (w workload) run(t *testing.T) figures {
 			s.system.Root.Send(pid, w.task(j, tables, began))
 		}
 		for range jobs {
-			if err := <-results; err != nil {
-				t.Error(err)
+			if done := <-results; done.Err != nil {
+				t.Error(done.Err)
 			}
 		}
 	})
@@ -280,12 +280,14 @@ func (w workload) task(j *plannedJob, tables *warehouse, began time.Time) job.Ta
 	return job.Task{Locks: locks, TTL: time.Hour, Func: work}
 }
 
-// A cappedScheduler spawns the tasks that it receives, in order, as long as it has room.
+// A cappedScheduler spawns the tasks that it receives, in order, as long as it has room. It
+// spreads them over the clients.
 type cappedScheduler struct {
-	client  *client.Client
+	clients []*client.Client
+	spawned int
 	room    int
 	pending []job.Task
-	results chan<- error
+	results chan<- *job.Done
 }
 
 func (s *cappedScheduler) Receive(ctx actor.Context) {
@@ -294,10 +296,11 @@ func (s *cappedScheduler) Receive(ctx actor.Context) {
 		s.pending = append(s.pending, msg)
 	case *job.Done:
 		s.room++
-		s.results <- msg.Err
+		s.results <- msg
 	}
 	for s.room > 0 && len(s.pending) > 0 {
-		ctx.Spawn(job.Props(s.client, s.pending[0]))
+		ctx.Spawn(job.Props(s.clients[s.spawned%len(s.clients)], s.pending[0]))
+		s.spawned++
 		s.pending = s.pending[1:]
 		s.room--
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"log/slog"
 	"math"
 	"math/rand/v2"
 	"os"
@@ -15,9 +16,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/job"
+	"github.com/leasekeeper/lkactor/actors/graph"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 )
 
@@ -81,7 +84,6 @@ func generateWorkflow(parts int) []recordedTask {
 type plannedTask struct {
 	*recordedTask
 	timing
-	name     string
 	parents  []*plannedTask
 	children []*plannedTask
 }
@@ -102,7 +104,6 @@ func (l recordedLoad) plan() []*plannedTask {
 			tasks[i] = &plannedTask{
 				recordedTask: task,
 				timing:       timing{arrival: time.Duration(run) * interval, work: task.Work},
-				name:         fmt.Sprintf("task %q of run %d", task.ID, run+1),
 			}
 		}
 		for _, task := range tasks {
@@ -212,8 +213,8 @@ func (s *idealScheduler) use(task *plannedTask, sign int) {
 	}
 }
 
-// run runs the tasks as actors, on a real engine and a fake clock. It returns an error if one fails,
-// or overlaps with another user of a file in w.
+// run performs each run with package graph, on a real engine and a fake clock. It returns an error
+// if a task fails, or overlaps with another user of a file in w.
 func (l recordedLoad) run(t *testing.T, w *warehouse) (_ figures, err error) {
 	l, factor := l.shortened()
 	tasks := l.plan()
@@ -222,17 +223,25 @@ func (l recordedLoad) run(t *testing.T, w *warehouse) (_ figures, err error) {
 		t.Cleanup(func() { time.Sleep(time.Minute) })
 		s := startWith(t, actors.Config{Quota: l.Quota})
 		began := time.Now()
-		var steps []*step
-		for run := range slices.Chunk(tasks, len(l.Tasks)) {
-			begin := delayStep(fmt.Sprint("the start of step ", len(steps)), run[0].arrival)
-			steps = append(steps, begin)
-			for _, task := range run {
-				next := task.step(w, l.Pool, began)
-				next.after = append(next.after, begin.task.Name)
-				steps = append(steps, next)
+		var runs errgroup.Group
+		for i, run := range slices.Collect(slices.Chunk(tasks, len(l.Tasks))) {
+			g := graph.Graph{
+				Name:    "workflow",
+				ID:      fmt.Sprint("run-", i+1),
+				Overlap: true,
+				TTL:     time.Hour, // saves polls, which take real time and change no figure
+				Logger:  slog.New(slog.DiscardHandler),
 			}
+			for _, task := range run {
+				g.Tasks = append(g.Tasks, task.graphTask(w, l.Pool, began))
+			}
+			runs.Go(func() error {
+				time.Sleep(run[0].arrival)
+				_, err := graph.Run(t.Context(), s.clients[0], g)
+				return err
+			})
 		}
-		err = s.run(steps, math.MaxInt, new(totals))
+		err = runs.Wait()
 	})
 	return l.figuresOf(tasks).stretched(factor), err
 }
@@ -251,18 +260,10 @@ func (l recordedLoad) shortened() (_ recordedLoad, factor float64) {
 	return l, factor
 }
 
-func delayStep(name string, d time.Duration) *step {
-	sleep := func(context.Context, *client.Group) error {
-		time.Sleep(d)
-		return nil
-	}
-	return &step{task: job.Task{Name: name, Func: sleep}}
-}
-
 // fileLock returns the lock of a file. Quoting keeps any name from ending like that of a slot.
 func fileLock(file string) string { return fmt.Sprintf("files/%q", file) }
 
-func (t *plannedTask) step(w *warehouse, slots int, began time.Time) *step {
+func (t *plannedTask) graphTask(w *warehouse, slots int, began time.Time) graph.Task {
 	locks := []client.Claim{client.Lock("pool", client.Limit(uint32(slots)))}
 	isInput := make(map[string]bool)
 	for _, file := range t.Inputs {
@@ -272,8 +273,8 @@ func (t *plannedTask) step(w *warehouse, slots int, began time.Time) *step {
 	for _, file := range t.Outputs {
 		locks = append(locks, client.Lock(fileLock(file)))
 	}
-	work := func(_ context.Context, g *client.Group) error {
-		for _, l := range g.Leases() {
+	work := func(_ context.Context, a graph.Attempt) error {
+		for _, l := range a.Leases() {
 			leave, err := w.enter(l.Scope(), isInput[l.Lock()])
 			if err != nil {
 				return err
@@ -284,12 +285,11 @@ func (t *plannedTask) step(w *warehouse, slots int, began time.Time) *step {
 		time.Sleep(t.work)
 		return nil
 	}
-	// A long TTL saves polls, which take real time and change no figure.
-	s := &step{task: job.Task{Name: t.name, Locks: locks, TTL: time.Hour, Func: work}}
+	task := graph.Task{Name: t.ID, Locks: locks, Work: graph.Repeat(work)}
 	for _, parent := range t.parents {
-		s.after = append(s.after, parent.name)
+		task.After = append(task.After, parent.ID)
 	}
-	return s
+	return task
 }
 
 // TestRecordedLoad runs the load of runInTest, or else a small generated one.
@@ -339,7 +339,7 @@ func TestRecordedLoadChecksOverlaps(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := recordedLoad{Tasks: generateWorkflow(2), Runs: 1, Pool: 2}.run(t, w)
-	if err == nil || !strings.Contains(err.Error(), `task "merge" of run 1: another job is using`) {
+	if err == nil || !strings.Contains(err.Error(), `run-1: 3 of 4 tasks are done: task "merge": another job is using`) {
 		t.Errorf("got error %v, want an overlap of the last task", err)
 	}
 }
