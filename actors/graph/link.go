@@ -12,9 +12,8 @@ type node struct {
 	Result
 	index    int // in Graph.Tasks
 	children []*node
-	missing  int    // the parents that have not passed
+	missing  int    // the parents for which it still waits in this round
 	after    string // the task with work whose end let it begin
-	passed   bool   // it is done, and so are all the tasks before it
 	gaveUp   bool   // it has failed, and is not to be retried
 	excused  [numExcuses]int
 }
@@ -26,6 +25,9 @@ func link(g *Graph) ([]*node, error) {
 	if g.Name == "" || g.ID == "" || strings.Contains(g.Name+g.ID, "/") {
 		return nil, fmt.Errorf("a graph needs a Name and an ID without a slash, got %q and %q", g.Name, g.ID)
 	}
+	if g.Parallel < 0 {
+		return nil, fmt.Errorf("a graph's Parallel must not be negative, got %d", g.Parallel)
+	}
 	byName := make(map[string]*node, len(g.Tasks))
 	for i, t := range g.Tasks {
 		switch {
@@ -33,6 +35,10 @@ func link(g *Graph) ([]*node, error) {
 			return nil, fmt.Errorf("the task at index %d needs a Name", i)
 		case t.Work.invalid:
 			return nil, fmt.Errorf("task %q: Commit, Checkpoint and Repeat take no empty argument", t.Name)
+		case t.Work.kind == join && len(t.Locks) > 0:
+			return nil, fmt.Errorf("task %q has Locks but no Work; set Work, or remove Locks to make it a join", t.Name)
+		case t.Attempts < 0 || t.Backoff < 0 || t.Timeout < 0:
+			return nil, fmt.Errorf("task %q: Attempts, Backoff and Timeout must not be negative", t.Name)
 		case byName[t.Name] != nil:
 			return nil, fmt.Errorf("two tasks are named %q", t.Name)
 		}
@@ -60,9 +66,6 @@ func link(g *Graph) ([]*node, error) {
 	}
 	if len(sorted) < len(g.Tasks) {
 		return nil, fmt.Errorf("the tasks have a cycle: %s", strings.Join(findCycle(g.Tasks, byName), " after "))
-	}
-	for _, n := range sorted {
-		n.missing = len(n.task.After)
 	}
 	return sorted, checkPreparations(sorted)
 }

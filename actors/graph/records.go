@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"slices"
+
+	"github.com/leasekeeper/lkactor/actors/internal/timing"
 )
 
 // maxNamed limits the later tasks that the error of a refused task names.
@@ -12,6 +14,8 @@ const maxNamed = 20
 // isFinished reports whether the records leave nothing to do. It stops at the first task that lacks
 // a record, and leaves any error to readRecords.
 func (r *run) isFinished(ctx context.Context) bool {
+	ctx, stop := timing.WithCancelOf(ctx, r.WaitContext)
+	defer stop()
 	covered := make([]bool, len(r.nodes)) // the task or a task after it is recorded
 	for _, n := range slices.Backward(r.nodes) {
 		covered[n.index] = slices.ContainsFunc(n.children, func(child *node) bool { return covered[child.index] })
@@ -53,6 +57,11 @@ func (r *run) readRecords(ctx context.Context) error {
 			n.Status = AlreadyDone
 		case !done && len(later) > 0:
 			n.Status, n.Err, n.gaveUp = Failed, r.refusal(later), true
+		case !done && n.Done():
+			// Since the last round, another run may have replaced what the task has prepared, or a
+			// restore has lost its record.
+			n.Result = Result{Name: n.Name, Status: NotStarted}
+			clear(n.excused[:])
 		}
 	}
 	return nil
