@@ -23,6 +23,151 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type JobHealth int32
+
+const (
+	JobHealth_JOB_HEALTH_UNSPECIFIED JobHealth = 0
+	// No run has succeeded since the last failure, or later runs are stuck behind one that hangs.
+	JobHealth_JOB_HEALTH_FAILING JobHealth = 1
+	// A run failed, and a later one succeeded or found the work done.
+	JobHealth_JOB_HEALTH_RECOVERED JobHealth = 2
+	// No run has failed, and one is running or waiting.
+	JobHealth_JOB_HEALTH_ACTIVE JobHealth = 3
+	JobHealth_JOB_HEALTH_OK     JobHealth = 4
+)
+
+// Enum value maps for JobHealth.
+var (
+	JobHealth_name = map[int32]string{
+		0: "JOB_HEALTH_UNSPECIFIED",
+		1: "JOB_HEALTH_FAILING",
+		2: "JOB_HEALTH_RECOVERED",
+		3: "JOB_HEALTH_ACTIVE",
+		4: "JOB_HEALTH_OK",
+	}
+	JobHealth_value = map[string]int32{
+		"JOB_HEALTH_UNSPECIFIED": 0,
+		"JOB_HEALTH_FAILING":     1,
+		"JOB_HEALTH_RECOVERED":   2,
+		"JOB_HEALTH_ACTIVE":      3,
+		"JOB_HEALTH_OK":          4,
+	}
+)
+
+func (x JobHealth) Enum() *JobHealth {
+	p := new(JobHealth)
+	*p = x
+	return p
+}
+
+func (x JobHealth) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (JobHealth) Descriptor() protoreflect.EnumDescriptor {
+	return file_lkactor_v1_admin_proto_enumTypes[0].Descriptor()
+}
+
+func (JobHealth) Type() protoreflect.EnumType {
+	return &file_lkactor_v1_admin_proto_enumTypes[0]
+}
+
+func (x JobHealth) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use JobHealth.Descriptor instead.
+func (JobHealth) EnumDescriptor() ([]byte, []int) {
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{0}
+}
+
+type RunState int32
+
+const (
+	RunState_RUN_STATE_UNSPECIFIED RunState = 0
+	RunState_RUN_STATE_WAITING     RunState = 1
+	RunState_RUN_STATE_RUNNING     RunState = 2
+	RunState_RUN_STATE_SUCCEEDED   RunState = 3
+	// The work was already done, or a higher version replaced the run.
+	RunState_RUN_STATE_SKIPPED RunState = 4
+	// A lock was busy, and the run did not wait.
+	RunState_RUN_STATE_REFUSED RunState = 5
+	// The session was closed without an outcome, as one that is no job is.
+	RunState_RUN_STATE_ENDED      RunState = 6
+	RunState_RUN_STATE_FAILED     RunState = 7
+	RunState_RUN_STATE_GAVE_UP    RunState = 8
+	RunState_RUN_STATE_CANCELED   RunState = 9
+	RunState_RUN_STATE_REVOKED    RunState = 10
+	RunState_RUN_STATE_LEASE_LOST RunState = 11
+	// The session expired: its process crashed, was killed, froze or was cut off.
+	RunState_RUN_STATE_CRASHED RunState = 12
+	// The run ended during a gap in the history.
+	RunState_RUN_STATE_UNKNOWN RunState = 13
+)
+
+// Enum value maps for RunState.
+var (
+	RunState_name = map[int32]string{
+		0:  "RUN_STATE_UNSPECIFIED",
+		1:  "RUN_STATE_WAITING",
+		2:  "RUN_STATE_RUNNING",
+		3:  "RUN_STATE_SUCCEEDED",
+		4:  "RUN_STATE_SKIPPED",
+		5:  "RUN_STATE_REFUSED",
+		6:  "RUN_STATE_ENDED",
+		7:  "RUN_STATE_FAILED",
+		8:  "RUN_STATE_GAVE_UP",
+		9:  "RUN_STATE_CANCELED",
+		10: "RUN_STATE_REVOKED",
+		11: "RUN_STATE_LEASE_LOST",
+		12: "RUN_STATE_CRASHED",
+		13: "RUN_STATE_UNKNOWN",
+	}
+	RunState_value = map[string]int32{
+		"RUN_STATE_UNSPECIFIED": 0,
+		"RUN_STATE_WAITING":     1,
+		"RUN_STATE_RUNNING":     2,
+		"RUN_STATE_SUCCEEDED":   3,
+		"RUN_STATE_SKIPPED":     4,
+		"RUN_STATE_REFUSED":     5,
+		"RUN_STATE_ENDED":       6,
+		"RUN_STATE_FAILED":      7,
+		"RUN_STATE_GAVE_UP":     8,
+		"RUN_STATE_CANCELED":    9,
+		"RUN_STATE_REVOKED":     10,
+		"RUN_STATE_LEASE_LOST":  11,
+		"RUN_STATE_CRASHED":     12,
+		"RUN_STATE_UNKNOWN":     13,
+	}
+)
+
+func (x RunState) Enum() *RunState {
+	p := new(RunState)
+	*p = x
+	return p
+}
+
+func (x RunState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (RunState) Descriptor() protoreflect.EnumDescriptor {
+	return file_lkactor_v1_admin_proto_enumTypes[1].Descriptor()
+}
+
+func (RunState) Type() protoreflect.EnumType {
+	return &file_lkactor_v1_admin_proto_enumTypes[1]
+}
+
+func (x RunState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use RunState.Descriptor instead.
+func (RunState) EnumDescriptor() ([]byte, []int) {
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{1}
+}
+
 type RevokeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Lock  string                 `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`
@@ -640,6 +785,545 @@ func (x *ReadHistoryResponse) GetEndIsLost() bool {
 	return false
 }
 
+type ListJobsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The default is 24 hours before to.
+	From *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`
+	// The default is now.
+	To *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=to,proto3" json:"to,omitempty"`
+	// Select the jobs whose names contain this, in any letter case.
+	Text          string `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListJobsRequest) Reset() {
+	*x = ListJobsRequest{}
+	mi := &file_lkactor_v1_admin_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListJobsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListJobsRequest) ProtoMessage() {}
+
+func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_admin_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListJobsRequest.ProtoReflect.Descriptor instead.
+func (*ListJobsRequest) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *ListJobsRequest) GetFrom() *timestamppb.Timestamp {
+	if x != nil {
+		return x.From
+	}
+	return nil
+}
+
+func (x *ListJobsRequest) GetTo() *timestamppb.Timestamp {
+	if x != nil {
+		return x.To
+	}
+	return nil
+}
+
+func (x *ListJobsRequest) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+type ListJobsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The search has only reached position, and another response follows.
+	Provisional bool                   `protobuf:"varint,1,opt,name=provisional,proto3" json:"provisional,omitempty"`
+	Position    *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=position,proto3" json:"position,omitempty"`
+	// Failing jobs first, then recovered ones, then those that have not ended, and then the others.
+	// Within each group, the latest run is first.
+	Jobs []*JobSummary `protobuf:"bytes,3,rep,name=jobs,proto3" json:"jobs,omitempty"`
+	// The name of the job that text selects: the only match, or the one with exactly that name.
+	Selected string `protobuf:"bytes,4,opt,name=selected,proto3" json:"selected,omitempty"`
+	// The latest runs of the selected job, newest first. For a graph's run, they include the
+	// attempts of its tasks.
+	Runs []*JobRun `protobuf:"bytes,5,rep,name=runs,proto3" json:"runs,omitempty"`
+	// The answer covers the time from since. It is later than from if nothing earlier is known.
+	Since *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=since,proto3" json:"since,omitempty"`
+	// What the answer could not judge or has left out, in words. Without any, it is complete.
+	Limits []string `protobuf:"bytes,7,rep,name=limits,proto3" json:"limits,omitempty"`
+	// The server records no history, so it knows only open sessions and recent failures.
+	NoHistory bool `protobuf:"varint,8,opt,name=no_history,json=noHistory,proto3" json:"no_history,omitempty"`
+	// The numbers of all matching runs, and of those that failed, including the ones left out.
+	RunCount      uint64 `protobuf:"varint,9,opt,name=run_count,json=runCount,proto3" json:"run_count,omitempty"`
+	FailureCount  uint64 `protobuf:"varint,10,opt,name=failure_count,json=failureCount,proto3" json:"failure_count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListJobsResponse) Reset() {
+	*x = ListJobsResponse{}
+	mi := &file_lkactor_v1_admin_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListJobsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListJobsResponse) ProtoMessage() {}
+
+func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_admin_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListJobsResponse.ProtoReflect.Descriptor instead.
+func (*ListJobsResponse) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *ListJobsResponse) GetProvisional() bool {
+	if x != nil {
+		return x.Provisional
+	}
+	return false
+}
+
+func (x *ListJobsResponse) GetPosition() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
+func (x *ListJobsResponse) GetJobs() []*JobSummary {
+	if x != nil {
+		return x.Jobs
+	}
+	return nil
+}
+
+func (x *ListJobsResponse) GetSelected() string {
+	if x != nil {
+		return x.Selected
+	}
+	return ""
+}
+
+func (x *ListJobsResponse) GetRuns() []*JobRun {
+	if x != nil {
+		return x.Runs
+	}
+	return nil
+}
+
+func (x *ListJobsResponse) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *ListJobsResponse) GetLimits() []string {
+	if x != nil {
+		return x.Limits
+	}
+	return nil
+}
+
+func (x *ListJobsResponse) GetNoHistory() bool {
+	if x != nil {
+		return x.NoHistory
+	}
+	return false
+}
+
+func (x *ListJobsResponse) GetRunCount() uint64 {
+	if x != nil {
+		return x.RunCount
+	}
+	return 0
+}
+
+func (x *ListJobsResponse) GetFailureCount() uint64 {
+	if x != nil {
+		return x.FailureCount
+	}
+	return 0
+}
+
+// JobSummary describes the runs that share a name. A graph's run is one job, with all its tasks.
+type JobSummary struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// NAME/ID for a graph's run.
+	Name   string    `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Health JobHealth `protobuf:"varint,2,opt,name=health,proto3,enum=lkactor.v1.JobHealth" json:"health,omitempty"`
+	// How the job stands, in words, such as "recovered; succeeded" or "failed; 31 of 40 done, 1
+	// failed, 5 blocked, 3 not started".
+	Text string `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
+	// The run that ended last, or else the oldest that has not ended.
+	LastRun *JobRun `protobuf:"bytes,4,opt,name=last_run,json=lastRun,proto3" json:"last_run,omitempty"`
+	// When the last successful run ended, if one did in the period.
+	LastSuccess  *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=last_success,json=lastSuccess,proto3" json:"last_success,omitempty"`
+	LastFailure  *JobRun                `protobuf:"bytes,6,opt,name=last_failure,json=lastFailure,proto3" json:"last_failure,omitempty"`
+	RunCount     uint64                 `protobuf:"varint,7,opt,name=run_count,json=runCount,proto3" json:"run_count,omitempty"`
+	FailureCount uint64                 `protobuf:"varint,8,opt,name=failure_count,json=failureCount,proto3" json:"failure_count,omitempty"`
+	// The numbers of runs that have not ended, and the oldest of them.
+	RunningCount uint32  `protobuf:"varint,9,opt,name=running_count,json=runningCount,proto3" json:"running_count,omitempty"`
+	WaitingCount uint32  `protobuf:"varint,10,opt,name=waiting_count,json=waitingCount,proto3" json:"waiting_count,omitempty"`
+	OldestOpen   *JobRun `protobuf:"bytes,11,opt,name=oldest_open,json=oldestOpen,proto3" json:"oldest_open,omitempty"`
+	// Set for a graph's run.
+	Tasks         *TaskCounts `protobuf:"bytes,12,opt,name=tasks,proto3" json:"tasks,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobSummary) Reset() {
+	*x = JobSummary{}
+	mi := &file_lkactor_v1_admin_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobSummary) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobSummary) ProtoMessage() {}
+
+func (x *JobSummary) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_admin_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobSummary.ProtoReflect.Descriptor instead.
+func (*JobSummary) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *JobSummary) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *JobSummary) GetHealth() JobHealth {
+	if x != nil {
+		return x.Health
+	}
+	return JobHealth_JOB_HEALTH_UNSPECIFIED
+}
+
+func (x *JobSummary) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *JobSummary) GetLastRun() *JobRun {
+	if x != nil {
+		return x.LastRun
+	}
+	return nil
+}
+
+func (x *JobSummary) GetLastSuccess() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastSuccess
+	}
+	return nil
+}
+
+func (x *JobSummary) GetLastFailure() *JobRun {
+	if x != nil {
+		return x.LastFailure
+	}
+	return nil
+}
+
+func (x *JobSummary) GetRunCount() uint64 {
+	if x != nil {
+		return x.RunCount
+	}
+	return 0
+}
+
+func (x *JobSummary) GetFailureCount() uint64 {
+	if x != nil {
+		return x.FailureCount
+	}
+	return 0
+}
+
+func (x *JobSummary) GetRunningCount() uint32 {
+	if x != nil {
+		return x.RunningCount
+	}
+	return 0
+}
+
+func (x *JobSummary) GetWaitingCount() uint32 {
+	if x != nil {
+		return x.WaitingCount
+	}
+	return 0
+}
+
+func (x *JobSummary) GetOldestOpen() *JobRun {
+	if x != nil {
+		return x.OldestOpen
+	}
+	return nil
+}
+
+func (x *JobSummary) GetTasks() *TaskCounts {
+	if x != nil {
+		return x.Tasks
+	}
+	return nil
+}
+
+// JobRun is one session of a job.
+type JobRun struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Session *SessionInfo           `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
+	State   RunState               `protobuf:"varint,2,opt,name=state,proto3,enum=lkactor.v1.RunState" json:"state,omitempty"`
+	// The state in words, such as "failed with exit code 3" or "gave up waiting for db".
+	Text string `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
+	// Whether the state counts as a failure.
+	Failed  bool                   `protobuf:"varint,4,opt,name=failed,proto3" json:"failed,omitempty"`
+	Started *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=started,proto3" json:"started,omitempty"`
+	// Unset if the run has not ended.
+	Ended  *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=ended,proto3" json:"ended,omitempty"`
+	Waited *durationpb.Duration   `protobuf:"bytes,7,opt,name=waited,proto3" json:"waited,omitempty"`
+	Worked *durationpb.Duration   `protobuf:"bytes,8,opt,name=worked,proto3" json:"worked,omitempty"`
+	// The lock that it last waited for, was refused or lost, or else the first that it held.
+	Lock string `protobuf:"bytes,9,opt,name=lock,proto3" json:"lock,omitempty"`
+	// The number of runs that the session stands for. It exceeds 1 if a client reports in bulk the
+	// jobs that gave up waiting before it could send them.
+	Count         uint64 `protobuf:"varint,10,opt,name=count,proto3" json:"count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobRun) Reset() {
+	*x = JobRun{}
+	mi := &file_lkactor_v1_admin_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobRun) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobRun) ProtoMessage() {}
+
+func (x *JobRun) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_admin_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobRun.ProtoReflect.Descriptor instead.
+func (*JobRun) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *JobRun) GetSession() *SessionInfo {
+	if x != nil {
+		return x.Session
+	}
+	return nil
+}
+
+func (x *JobRun) GetState() RunState {
+	if x != nil {
+		return x.State
+	}
+	return RunState_RUN_STATE_UNSPECIFIED
+}
+
+func (x *JobRun) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *JobRun) GetFailed() bool {
+	if x != nil {
+		return x.Failed
+	}
+	return false
+}
+
+func (x *JobRun) GetStarted() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Started
+	}
+	return nil
+}
+
+func (x *JobRun) GetEnded() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Ended
+	}
+	return nil
+}
+
+func (x *JobRun) GetWaited() *durationpb.Duration {
+	if x != nil {
+		return x.Waited
+	}
+	return nil
+}
+
+func (x *JobRun) GetWorked() *durationpb.Duration {
+	if x != nil {
+		return x.Worked
+	}
+	return nil
+}
+
+func (x *JobRun) GetLock() string {
+	if x != nil {
+		return x.Lock
+	}
+	return ""
+}
+
+func (x *JobRun) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+// TaskCounts counts the tasks of a graph's run, over all the sessions that worked on it.
+type TaskCounts struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Total  uint32                 `protobuf:"varint,1,opt,name=total,proto3" json:"total,omitempty"`
+	Done   uint32                 `protobuf:"varint,2,opt,name=done,proto3" json:"done,omitempty"`
+	Failed uint32                 `protobuf:"varint,3,opt,name=failed,proto3" json:"failed,omitempty"`
+	// Running or waiting.
+	Active uint32 `protobuf:"varint,4,opt,name=active,proto3" json:"active,omitempty"`
+	// Not started because an earlier task failed, as far as the run has reported that.
+	Blocked       uint32 `protobuf:"varint,5,opt,name=blocked,proto3" json:"blocked,omitempty"`
+	NotStarted    uint32 `protobuf:"varint,6,opt,name=not_started,json=notStarted,proto3" json:"not_started,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TaskCounts) Reset() {
+	*x = TaskCounts{}
+	mi := &file_lkactor_v1_admin_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TaskCounts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TaskCounts) ProtoMessage() {}
+
+func (x *TaskCounts) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_admin_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TaskCounts.ProtoReflect.Descriptor instead.
+func (*TaskCounts) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *TaskCounts) GetTotal() uint32 {
+	if x != nil {
+		return x.Total
+	}
+	return 0
+}
+
+func (x *TaskCounts) GetDone() uint32 {
+	if x != nil {
+		return x.Done
+	}
+	return 0
+}
+
+func (x *TaskCounts) GetFailed() uint32 {
+	if x != nil {
+		return x.Failed
+	}
+	return 0
+}
+
+func (x *TaskCounts) GetActive() uint32 {
+	if x != nil {
+		return x.Active
+	}
+	return 0
+}
+
+func (x *TaskCounts) GetBlocked() uint32 {
+	if x != nil {
+		return x.Blocked
+	}
+	return 0
+}
+
+func (x *TaskCounts) GetNotStarted() uint32 {
+	if x != nil {
+		return x.NotStarted
+	}
+	return 0
+}
+
 // ClusterStatus is one member's view of the cluster.
 type ClusterStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -661,7 +1345,7 @@ type ClusterStatus struct {
 
 func (x *ClusterStatus) Reset() {
 	*x = ClusterStatus{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[10]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -673,7 +1357,7 @@ func (x *ClusterStatus) String() string {
 func (*ClusterStatus) ProtoMessage() {}
 
 func (x *ClusterStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[10]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -686,7 +1370,7 @@ func (x *ClusterStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatus.ProtoReflect.Descriptor instead.
 func (*ClusterStatus) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ClusterStatus) GetLeader() string {
@@ -757,7 +1441,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[11]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -769,7 +1453,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[11]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -782,7 +1466,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Member) GetName() string {
@@ -849,7 +1533,7 @@ type GetClusterStatusRequest struct {
 
 func (x *GetClusterStatusRequest) Reset() {
 	*x = GetClusterStatusRequest{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[12]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -861,7 +1545,7 @@ func (x *GetClusterStatusRequest) String() string {
 func (*GetClusterStatusRequest) ProtoMessage() {}
 
 func (x *GetClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[12]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -874,7 +1558,7 @@ func (x *GetClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 type GetClusterStatusResponse struct {
@@ -886,7 +1570,7 @@ type GetClusterStatusResponse struct {
 
 func (x *GetClusterStatusResponse) Reset() {
 	*x = GetClusterStatusResponse{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[13]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -898,7 +1582,7 @@ func (x *GetClusterStatusResponse) String() string {
 func (*GetClusterStatusResponse) ProtoMessage() {}
 
 func (x *GetClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[13]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -911,7 +1595,7 @@ func (x *GetClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *GetClusterStatusResponse) GetCluster() *ClusterStatus {
@@ -932,7 +1616,7 @@ type AddMemberRequest struct {
 
 func (x *AddMemberRequest) Reset() {
 	*x = AddMemberRequest{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[14]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -944,7 +1628,7 @@ func (x *AddMemberRequest) String() string {
 func (*AddMemberRequest) ProtoMessage() {}
 
 func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[14]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -957,7 +1641,7 @@ func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberRequest.ProtoReflect.Descriptor instead.
 func (*AddMemberRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AddMemberRequest) GetName() string {
@@ -983,7 +1667,7 @@ type AddMemberResponse struct {
 
 func (x *AddMemberResponse) Reset() {
 	*x = AddMemberResponse{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[15]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -995,7 +1679,7 @@ func (x *AddMemberResponse) String() string {
 func (*AddMemberResponse) ProtoMessage() {}
 
 func (x *AddMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[15]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1008,7 +1692,7 @@ func (x *AddMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberResponse.ProtoReflect.Descriptor instead.
 func (*AddMemberResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AddMemberResponse) GetCluster() *ClusterStatus {
@@ -1027,7 +1711,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[16]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1039,7 +1723,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[16]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1052,7 +1736,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RemoveMemberRequest) GetName() string {
@@ -1071,7 +1755,7 @@ type RemoveMemberResponse struct {
 
 func (x *RemoveMemberResponse) Reset() {
 	*x = RemoveMemberResponse{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[17]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1083,7 +1767,7 @@ func (x *RemoveMemberResponse) String() string {
 func (*RemoveMemberResponse) ProtoMessage() {}
 
 func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[17]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1096,7 +1780,7 @@ func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RemoveMemberResponse) GetCluster() *ClusterStatus {
@@ -1117,7 +1801,7 @@ type ReplaceMemberRequest struct {
 
 func (x *ReplaceMemberRequest) Reset() {
 	*x = ReplaceMemberRequest{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[18]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1129,7 +1813,7 @@ func (x *ReplaceMemberRequest) String() string {
 func (*ReplaceMemberRequest) ProtoMessage() {}
 
 func (x *ReplaceMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[18]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1142,7 +1826,7 @@ func (x *ReplaceMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceMemberRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceMemberRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ReplaceMemberRequest) GetName() string {
@@ -1168,7 +1852,7 @@ type ReplaceMemberResponse struct {
 
 func (x *ReplaceMemberResponse) Reset() {
 	*x = ReplaceMemberResponse{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[19]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1180,7 +1864,7 @@ func (x *ReplaceMemberResponse) String() string {
 func (*ReplaceMemberResponse) ProtoMessage() {}
 
 func (x *ReplaceMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[19]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1193,7 +1877,7 @@ func (x *ReplaceMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceMemberResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceMemberResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ReplaceMemberResponse) GetCluster() *ClusterStatus {
@@ -1213,7 +1897,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[20]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1225,7 +1909,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[20]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1238,7 +1922,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *TransferLeaderRequest) GetName() string {
@@ -1257,7 +1941,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[21]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1269,7 +1953,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[21]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1282,7 +1966,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *TransferLeaderResponse) GetCluster() *ClusterStatus {
@@ -1340,7 +2024,61 @@ const file_lkactor_v1_admin_proto_rawDesc = "" +
 	"\x05first\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05first\x12.\n" +
 	"\x04last\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04last\x126\n" +
 	"\bposition\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\bposition\x12\x1e\n" +
-	"\vend_is_lost\x18\a \x01(\bR\tendIsLostJ\x04\b\x01\x10\x02R\x04data\"\xfe\x01\n" +
+	"\vend_is_lost\x18\a \x01(\bR\tendIsLostJ\x04\b\x01\x10\x02R\x04data\"\x81\x01\n" +
+	"\x0fListJobsRequest\x12.\n" +
+	"\x04from\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04from\x12*\n" +
+	"\x02to\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02to\x12\x12\n" +
+	"\x04text\x18\x03 \x01(\tR\x04text\"\x87\x03\n" +
+	"\x10ListJobsResponse\x12 \n" +
+	"\vprovisional\x18\x01 \x01(\bR\vprovisional\x126\n" +
+	"\bposition\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bposition\x12*\n" +
+	"\x04jobs\x18\x03 \x03(\v2\x16.lkactor.v1.JobSummaryR\x04jobs\x12\x1a\n" +
+	"\bselected\x18\x04 \x01(\tR\bselected\x12&\n" +
+	"\x04runs\x18\x05 \x03(\v2\x12.lkactor.v1.JobRunR\x04runs\x120\n" +
+	"\x05since\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x16\n" +
+	"\x06limits\x18\a \x03(\tR\x06limits\x12\x1d\n" +
+	"\n" +
+	"no_history\x18\b \x01(\bR\tnoHistory\x12\x1b\n" +
+	"\trun_count\x18\t \x01(\x04R\brunCount\x12#\n" +
+	"\rfailure_count\x18\n" +
+	" \x01(\x04R\ffailureCount\"\xf7\x03\n" +
+	"\n" +
+	"JobSummary\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12-\n" +
+	"\x06health\x18\x02 \x01(\x0e2\x15.lkactor.v1.JobHealthR\x06health\x12\x12\n" +
+	"\x04text\x18\x03 \x01(\tR\x04text\x12-\n" +
+	"\blast_run\x18\x04 \x01(\v2\x12.lkactor.v1.JobRunR\alastRun\x12=\n" +
+	"\flast_success\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\vlastSuccess\x125\n" +
+	"\flast_failure\x18\x06 \x01(\v2\x12.lkactor.v1.JobRunR\vlastFailure\x12\x1b\n" +
+	"\trun_count\x18\a \x01(\x04R\brunCount\x12#\n" +
+	"\rfailure_count\x18\b \x01(\x04R\ffailureCount\x12#\n" +
+	"\rrunning_count\x18\t \x01(\rR\frunningCount\x12#\n" +
+	"\rwaiting_count\x18\n" +
+	" \x01(\rR\fwaitingCount\x123\n" +
+	"\voldest_open\x18\v \x01(\v2\x12.lkactor.v1.JobRunR\n" +
+	"oldestOpen\x12,\n" +
+	"\x05tasks\x18\f \x01(\v2\x16.lkactor.v1.TaskCountsR\x05tasks\"\x8b\x03\n" +
+	"\x06JobRun\x121\n" +
+	"\asession\x18\x01 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\x12*\n" +
+	"\x05state\x18\x02 \x01(\x0e2\x14.lkactor.v1.RunStateR\x05state\x12\x12\n" +
+	"\x04text\x18\x03 \x01(\tR\x04text\x12\x16\n" +
+	"\x06failed\x18\x04 \x01(\bR\x06failed\x124\n" +
+	"\astarted\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\astarted\x120\n" +
+	"\x05ended\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x05ended\x121\n" +
+	"\x06waited\x18\a \x01(\v2\x19.google.protobuf.DurationR\x06waited\x121\n" +
+	"\x06worked\x18\b \x01(\v2\x19.google.protobuf.DurationR\x06worked\x12\x12\n" +
+	"\x04lock\x18\t \x01(\tR\x04lock\x12\x14\n" +
+	"\x05count\x18\n" +
+	" \x01(\x04R\x05count\"\xa1\x01\n" +
+	"\n" +
+	"TaskCounts\x12\x14\n" +
+	"\x05total\x18\x01 \x01(\rR\x05total\x12\x12\n" +
+	"\x04done\x18\x02 \x01(\rR\x04done\x12\x16\n" +
+	"\x06failed\x18\x03 \x01(\rR\x06failed\x12\x16\n" +
+	"\x06active\x18\x04 \x01(\rR\x06active\x12\x18\n" +
+	"\ablocked\x18\x05 \x01(\rR\ablocked\x12\x1f\n" +
+	"\vnot_started\x18\x06 \x01(\rR\n" +
+	"notStarted\"\xfe\x01\n" +
 	"\rClusterStatus\x12\x16\n" +
 	"\x06leader\x18\x01 \x01(\tR\x06leader\x12=\n" +
 	"\fleader_since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\vleaderSince\x12,\n" +
@@ -1380,13 +2118,36 @@ const file_lkactor_v1_admin_proto_rawDesc = "" +
 	"\x15TransferLeaderRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"M\n" +
 	"\x16TransferLeaderResponse\x123\n" +
-	"\acluster\x18\x01 \x01(\v2\x19.lkactor.v1.ClusterStatusR\acluster2\xa6\x06\n" +
+	"\acluster\x18\x01 \x01(\v2\x19.lkactor.v1.ClusterStatusR\acluster*\x83\x01\n" +
+	"\tJobHealth\x12\x1a\n" +
+	"\x16JOB_HEALTH_UNSPECIFIED\x10\x00\x12\x16\n" +
+	"\x12JOB_HEALTH_FAILING\x10\x01\x12\x18\n" +
+	"\x14JOB_HEALTH_RECOVERED\x10\x02\x12\x15\n" +
+	"\x11JOB_HEALTH_ACTIVE\x10\x03\x12\x11\n" +
+	"\rJOB_HEALTH_OK\x10\x04*\xd3\x02\n" +
+	"\bRunState\x12\x19\n" +
+	"\x15RUN_STATE_UNSPECIFIED\x10\x00\x12\x15\n" +
+	"\x11RUN_STATE_WAITING\x10\x01\x12\x15\n" +
+	"\x11RUN_STATE_RUNNING\x10\x02\x12\x17\n" +
+	"\x13RUN_STATE_SUCCEEDED\x10\x03\x12\x15\n" +
+	"\x11RUN_STATE_SKIPPED\x10\x04\x12\x15\n" +
+	"\x11RUN_STATE_REFUSED\x10\x05\x12\x13\n" +
+	"\x0fRUN_STATE_ENDED\x10\x06\x12\x14\n" +
+	"\x10RUN_STATE_FAILED\x10\a\x12\x15\n" +
+	"\x11RUN_STATE_GAVE_UP\x10\b\x12\x16\n" +
+	"\x12RUN_STATE_CANCELED\x10\t\x12\x15\n" +
+	"\x11RUN_STATE_REVOKED\x10\n" +
+	"\x12\x18\n" +
+	"\x14RUN_STATE_LEASE_LOST\x10\v\x12\x15\n" +
+	"\x11RUN_STATE_CRASHED\x10\f\x12\x15\n" +
+	"\x11RUN_STATE_UNKNOWN\x10\r2\xef\x06\n" +
 	"\fAdminService\x12?\n" +
 	"\x06Revoke\x12\x19.lkactor.v1.RevokeRequest\x1a\x1a.lkactor.v1.RevokeResponse\x12T\n" +
 	"\rRevokeSession\x12 .lkactor.v1.RevokeSessionRequest\x1a!.lkactor.v1.RevokeSessionResponse\x12?\n" +
 	"\x06Resize\x12\x19.lkactor.v1.ResizeRequest\x1a\x1a.lkactor.v1.ResizeResponse\x12A\n" +
 	"\x06Backup\x12\x19.lkactor.v1.BackupRequest\x1a\x1a.lkactor.v1.BackupResponse0\x01\x12P\n" +
-	"\vReadHistory\x12\x1e.lkactor.v1.ReadHistoryRequest\x1a\x1f.lkactor.v1.ReadHistoryResponse0\x01\x12]\n" +
+	"\vReadHistory\x12\x1e.lkactor.v1.ReadHistoryRequest\x1a\x1f.lkactor.v1.ReadHistoryResponse0\x01\x12G\n" +
+	"\bListJobs\x12\x1b.lkactor.v1.ListJobsRequest\x1a\x1c.lkactor.v1.ListJobsResponse0\x01\x12]\n" +
 	"\x10GetClusterStatus\x12#.lkactor.v1.GetClusterStatusRequest\x1a$.lkactor.v1.GetClusterStatusResponse\x12H\n" +
 	"\tAddMember\x12\x1c.lkactor.v1.AddMemberRequest\x1a\x1d.lkactor.v1.AddMemberResponse\x12Q\n" +
 	"\fRemoveMember\x12\x1f.lkactor.v1.RemoveMemberRequest\x1a .lkactor.v1.RemoveMemberResponse\x12T\n" +
@@ -1405,78 +2166,107 @@ func file_lkactor_v1_admin_proto_rawDescGZIP() []byte {
 	return file_lkactor_v1_admin_proto_rawDescData
 }
 
-var file_lkactor_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_lkactor_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_lkactor_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_lkactor_v1_admin_proto_goTypes = []any{
-	(*RevokeRequest)(nil),            // 0: lkactor.v1.RevokeRequest
-	(*RevokeResponse)(nil),           // 1: lkactor.v1.RevokeResponse
-	(*RevokeSessionRequest)(nil),     // 2: lkactor.v1.RevokeSessionRequest
-	(*RevokeSessionResponse)(nil),    // 3: lkactor.v1.RevokeSessionResponse
-	(*ResizeRequest)(nil),            // 4: lkactor.v1.ResizeRequest
-	(*ResizeResponse)(nil),           // 5: lkactor.v1.ResizeResponse
-	(*BackupRequest)(nil),            // 6: lkactor.v1.BackupRequest
-	(*BackupResponse)(nil),           // 7: lkactor.v1.BackupResponse
-	(*ReadHistoryRequest)(nil),       // 8: lkactor.v1.ReadHistoryRequest
-	(*ReadHistoryResponse)(nil),      // 9: lkactor.v1.ReadHistoryResponse
-	(*ClusterStatus)(nil),            // 10: lkactor.v1.ClusterStatus
-	(*Member)(nil),                   // 11: lkactor.v1.Member
-	(*GetClusterStatusRequest)(nil),  // 12: lkactor.v1.GetClusterStatusRequest
-	(*GetClusterStatusResponse)(nil), // 13: lkactor.v1.GetClusterStatusResponse
-	(*AddMemberRequest)(nil),         // 14: lkactor.v1.AddMemberRequest
-	(*AddMemberResponse)(nil),        // 15: lkactor.v1.AddMemberResponse
-	(*RemoveMemberRequest)(nil),      // 16: lkactor.v1.RemoveMemberRequest
-	(*RemoveMemberResponse)(nil),     // 17: lkactor.v1.RemoveMemberResponse
-	(*ReplaceMemberRequest)(nil),     // 18: lkactor.v1.ReplaceMemberRequest
-	(*ReplaceMemberResponse)(nil),    // 19: lkactor.v1.ReplaceMemberResponse
-	(*TransferLeaderRequest)(nil),    // 20: lkactor.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),   // 21: lkactor.v1.TransferLeaderResponse
-	(*Lease)(nil),                    // 22: lkactor.v1.Lease
-	(*timestamppb.Timestamp)(nil),    // 23: google.protobuf.Timestamp
-	(*Event)(nil),                    // 24: lkactor.v1.Event
-	(*durationpb.Duration)(nil),      // 25: google.protobuf.Duration
+	(JobHealth)(0),                   // 0: lkactor.v1.JobHealth
+	(RunState)(0),                    // 1: lkactor.v1.RunState
+	(*RevokeRequest)(nil),            // 2: lkactor.v1.RevokeRequest
+	(*RevokeResponse)(nil),           // 3: lkactor.v1.RevokeResponse
+	(*RevokeSessionRequest)(nil),     // 4: lkactor.v1.RevokeSessionRequest
+	(*RevokeSessionResponse)(nil),    // 5: lkactor.v1.RevokeSessionResponse
+	(*ResizeRequest)(nil),            // 6: lkactor.v1.ResizeRequest
+	(*ResizeResponse)(nil),           // 7: lkactor.v1.ResizeResponse
+	(*BackupRequest)(nil),            // 8: lkactor.v1.BackupRequest
+	(*BackupResponse)(nil),           // 9: lkactor.v1.BackupResponse
+	(*ReadHistoryRequest)(nil),       // 10: lkactor.v1.ReadHistoryRequest
+	(*ReadHistoryResponse)(nil),      // 11: lkactor.v1.ReadHistoryResponse
+	(*ListJobsRequest)(nil),          // 12: lkactor.v1.ListJobsRequest
+	(*ListJobsResponse)(nil),         // 13: lkactor.v1.ListJobsResponse
+	(*JobSummary)(nil),               // 14: lkactor.v1.JobSummary
+	(*JobRun)(nil),                   // 15: lkactor.v1.JobRun
+	(*TaskCounts)(nil),               // 16: lkactor.v1.TaskCounts
+	(*ClusterStatus)(nil),            // 17: lkactor.v1.ClusterStatus
+	(*Member)(nil),                   // 18: lkactor.v1.Member
+	(*GetClusterStatusRequest)(nil),  // 19: lkactor.v1.GetClusterStatusRequest
+	(*GetClusterStatusResponse)(nil), // 20: lkactor.v1.GetClusterStatusResponse
+	(*AddMemberRequest)(nil),         // 21: lkactor.v1.AddMemberRequest
+	(*AddMemberResponse)(nil),        // 22: lkactor.v1.AddMemberResponse
+	(*RemoveMemberRequest)(nil),      // 23: lkactor.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil),     // 24: lkactor.v1.RemoveMemberResponse
+	(*ReplaceMemberRequest)(nil),     // 25: lkactor.v1.ReplaceMemberRequest
+	(*ReplaceMemberResponse)(nil),    // 26: lkactor.v1.ReplaceMemberResponse
+	(*TransferLeaderRequest)(nil),    // 27: lkactor.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),   // 28: lkactor.v1.TransferLeaderResponse
+	(*Lease)(nil),                    // 29: lkactor.v1.Lease
+	(*timestamppb.Timestamp)(nil),    // 30: google.protobuf.Timestamp
+	(*Event)(nil),                    // 31: lkactor.v1.Event
+	(*SessionInfo)(nil),              // 32: lkactor.v1.SessionInfo
+	(*durationpb.Duration)(nil),      // 33: google.protobuf.Duration
 }
 var file_lkactor_v1_admin_proto_depIdxs = []int32{
-	22, // 0: lkactor.v1.RevokeResponse.lease:type_name -> lkactor.v1.Lease
-	22, // 1: lkactor.v1.RevokeSessionResponse.leases:type_name -> lkactor.v1.Lease
-	23, // 2: lkactor.v1.ReadHistoryRequest.from:type_name -> google.protobuf.Timestamp
-	23, // 3: lkactor.v1.ReadHistoryRequest.to:type_name -> google.protobuf.Timestamp
-	24, // 4: lkactor.v1.ReadHistoryResponse.events:type_name -> lkactor.v1.Event
-	23, // 5: lkactor.v1.ReadHistoryResponse.first:type_name -> google.protobuf.Timestamp
-	23, // 6: lkactor.v1.ReadHistoryResponse.last:type_name -> google.protobuf.Timestamp
-	23, // 7: lkactor.v1.ReadHistoryResponse.position:type_name -> google.protobuf.Timestamp
-	23, // 8: lkactor.v1.ClusterStatus.leader_since:type_name -> google.protobuf.Timestamp
-	11, // 9: lkactor.v1.ClusterStatus.members:type_name -> lkactor.v1.Member
-	11, // 10: lkactor.v1.ClusterStatus.not_added:type_name -> lkactor.v1.Member
-	25, // 11: lkactor.v1.Member.clock_skew:type_name -> google.protobuf.Duration
-	10, // 12: lkactor.v1.GetClusterStatusResponse.cluster:type_name -> lkactor.v1.ClusterStatus
-	10, // 13: lkactor.v1.AddMemberResponse.cluster:type_name -> lkactor.v1.ClusterStatus
-	10, // 14: lkactor.v1.RemoveMemberResponse.cluster:type_name -> lkactor.v1.ClusterStatus
-	10, // 15: lkactor.v1.ReplaceMemberResponse.cluster:type_name -> lkactor.v1.ClusterStatus
-	10, // 16: lkactor.v1.TransferLeaderResponse.cluster:type_name -> lkactor.v1.ClusterStatus
-	0,  // 17: lkactor.v1.AdminService.Revoke:input_type -> lkactor.v1.RevokeRequest
-	2,  // 18: lkactor.v1.AdminService.RevokeSession:input_type -> lkactor.v1.RevokeSessionRequest
-	4,  // 19: lkactor.v1.AdminService.Resize:input_type -> lkactor.v1.ResizeRequest
-	6,  // 20: lkactor.v1.AdminService.Backup:input_type -> lkactor.v1.BackupRequest
-	8,  // 21: lkactor.v1.AdminService.ReadHistory:input_type -> lkactor.v1.ReadHistoryRequest
-	12, // 22: lkactor.v1.AdminService.GetClusterStatus:input_type -> lkactor.v1.GetClusterStatusRequest
-	14, // 23: lkactor.v1.AdminService.AddMember:input_type -> lkactor.v1.AddMemberRequest
-	16, // 24: lkactor.v1.AdminService.RemoveMember:input_type -> lkactor.v1.RemoveMemberRequest
-	18, // 25: lkactor.v1.AdminService.ReplaceMember:input_type -> lkactor.v1.ReplaceMemberRequest
-	20, // 26: lkactor.v1.AdminService.TransferLeader:input_type -> lkactor.v1.TransferLeaderRequest
-	1,  // 27: lkactor.v1.AdminService.Revoke:output_type -> lkactor.v1.RevokeResponse
-	3,  // 28: lkactor.v1.AdminService.RevokeSession:output_type -> lkactor.v1.RevokeSessionResponse
-	5,  // 29: lkactor.v1.AdminService.Resize:output_type -> lkactor.v1.ResizeResponse
-	7,  // 30: lkactor.v1.AdminService.Backup:output_type -> lkactor.v1.BackupResponse
-	9,  // 31: lkactor.v1.AdminService.ReadHistory:output_type -> lkactor.v1.ReadHistoryResponse
-	13, // 32: lkactor.v1.AdminService.GetClusterStatus:output_type -> lkactor.v1.GetClusterStatusResponse
-	15, // 33: lkactor.v1.AdminService.AddMember:output_type -> lkactor.v1.AddMemberResponse
-	17, // 34: lkactor.v1.AdminService.RemoveMember:output_type -> lkactor.v1.RemoveMemberResponse
-	19, // 35: lkactor.v1.AdminService.ReplaceMember:output_type -> lkactor.v1.ReplaceMemberResponse
-	21, // 36: lkactor.v1.AdminService.TransferLeader:output_type -> lkactor.v1.TransferLeaderResponse
-	27, // [27:37] is the sub-list for method output_type
-	17, // [17:27] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	29, // 0: lkactor.v1.RevokeResponse.lease:type_name -> lkactor.v1.Lease
+	29, // 1: lkactor.v1.RevokeSessionResponse.leases:type_name -> lkactor.v1.Lease
+	30, // 2: lkactor.v1.ReadHistoryRequest.from:type_name -> google.protobuf.Timestamp
+	30, // 3: lkactor.v1.ReadHistoryRequest.to:type_name -> google.protobuf.Timestamp
+	31, // 4: lkactor.v1.ReadHistoryResponse.events:type_name -> lkactor.v1.Event
+	30, // 5: lkactor.v1.ReadHistoryResponse.first:type_name -> google.protobuf.Timestamp
+	30, // 6: lkactor.v1.ReadHistoryResponse.last:type_name -> google.protobuf.Timestamp
+	30, // 7: lkactor.v1.ReadHistoryResponse.position:type_name -> google.protobuf.Timestamp
+	30, // 8: lkactor.v1.ListJobsRequest.from:type_name -> google.protobuf.Timestamp
+	30, // 9: lkactor.v1.ListJobsRequest.to:type_name -> google.protobuf.Timestamp
+	30, // 10: lkactor.v1.ListJobsResponse.position:type_name -> google.protobuf.Timestamp
+	14, // 11: lkactor.v1.ListJobsResponse.jobs:type_name -> lkactor.v1.JobSummary
+	15, // 12: lkactor.v1.ListJobsResponse.runs:type_name -> lkactor.v1.JobRun
+	30, // 13: lkactor.v1.ListJobsResponse.since:type_name -> google.protobuf.Timestamp
+	0,  // 14: lkactor.v1.JobSummary.health:type_name -> lkactor.v1.JobHealth
+	15, // 15: lkactor.v1.JobSummary.last_run:type_name -> lkactor.v1.JobRun
+	30, // 16: lkactor.v1.JobSummary.last_success:type_name -> google.protobuf.Timestamp
+	15, // 17: lkactor.v1.JobSummary.last_failure:type_name -> lkactor.v1.JobRun
+	15, // 18: lkactor.v1.JobSummary.oldest_open:type_name -> lkactor.v1.JobRun
+	16, // 19: lkactor.v1.JobSummary.tasks:type_name -> lkactor.v1.TaskCounts
+	32, // 20: lkactor.v1.JobRun.session:type_name -> lkactor.v1.SessionInfo
+	1,  // 21: lkactor.v1.JobRun.state:type_name -> lkactor.v1.RunState
+	30, // 22: lkactor.v1.JobRun.started:type_name -> google.protobuf.Timestamp
+	30, // 23: lkactor.v1.JobRun.ended:type_name -> google.protobuf.Timestamp
+	33, // 24: lkactor.v1.JobRun.waited:type_name -> google.protobuf.Duration
+	33, // 25: lkactor.v1.JobRun.worked:type_name -> google.protobuf.Duration
+	30, // 26: lkactor.v1.ClusterStatus.leader_since:type_name -> google.protobuf.Timestamp
+	18, // 27: lkactor.v1.ClusterStatus.members:type_name -> lkactor.v1.Member
+	18, // 28: lkactor.v1.ClusterStatus.not_added:type_name -> lkactor.v1.Member
+	33, // 29: lkactor.v1.Member.clock_skew:type_name -> google.protobuf.Duration
+	17, // 30: lkactor.v1.GetClusterStatusResponse.cluster:type_name -> lkactor.v1.ClusterStatus
+	17, // 31: lkactor.v1.AddMemberResponse.cluster:type_name -> lkactor.v1.ClusterStatus
+	17, // 32: lkactor.v1.RemoveMemberResponse.cluster:type_name -> lkactor.v1.ClusterStatus
+	17, // 33: lkactor.v1.ReplaceMemberResponse.cluster:type_name -> lkactor.v1.ClusterStatus
+	17, // 34: lkactor.v1.TransferLeaderResponse.cluster:type_name -> lkactor.v1.ClusterStatus
+	2,  // 35: lkactor.v1.AdminService.Revoke:input_type -> lkactor.v1.RevokeRequest
+	4,  // 36: lkactor.v1.AdminService.RevokeSession:input_type -> lkactor.v1.RevokeSessionRequest
+	6,  // 37: lkactor.v1.AdminService.Resize:input_type -> lkactor.v1.ResizeRequest
+	8,  // 38: lkactor.v1.AdminService.Backup:input_type -> lkactor.v1.BackupRequest
+	10, // 39: lkactor.v1.AdminService.ReadHistory:input_type -> lkactor.v1.ReadHistoryRequest
+	12, // 40: lkactor.v1.AdminService.ListJobs:input_type -> lkactor.v1.ListJobsRequest
+	19, // 41: lkactor.v1.AdminService.GetClusterStatus:input_type -> lkactor.v1.GetClusterStatusRequest
+	21, // 42: lkactor.v1.AdminService.AddMember:input_type -> lkactor.v1.AddMemberRequest
+	23, // 43: lkactor.v1.AdminService.RemoveMember:input_type -> lkactor.v1.RemoveMemberRequest
+	25, // 44: lkactor.v1.AdminService.ReplaceMember:input_type -> lkactor.v1.ReplaceMemberRequest
+	27, // 45: lkactor.v1.AdminService.TransferLeader:input_type -> lkactor.v1.TransferLeaderRequest
+	3,  // 46: lkactor.v1.AdminService.Revoke:output_type -> lkactor.v1.RevokeResponse
+	5,  // 47: lkactor.v1.AdminService.RevokeSession:output_type -> lkactor.v1.RevokeSessionResponse
+	7,  // 48: lkactor.v1.AdminService.Resize:output_type -> lkactor.v1.ResizeResponse
+	9,  // 49: lkactor.v1.AdminService.Backup:output_type -> lkactor.v1.BackupResponse
+	11, // 50: lkactor.v1.AdminService.ReadHistory:output_type -> lkactor.v1.ReadHistoryResponse
+	13, // 51: lkactor.v1.AdminService.ListJobs:output_type -> lkactor.v1.ListJobsResponse
+	20, // 52: lkactor.v1.AdminService.GetClusterStatus:output_type -> lkactor.v1.GetClusterStatusResponse
+	22, // 53: lkactor.v1.AdminService.AddMember:output_type -> lkactor.v1.AddMemberResponse
+	24, // 54: lkactor.v1.AdminService.RemoveMember:output_type -> lkactor.v1.RemoveMemberResponse
+	26, // 55: lkactor.v1.AdminService.ReplaceMember:output_type -> lkactor.v1.ReplaceMemberResponse
+	28, // 56: lkactor.v1.AdminService.TransferLeader:output_type -> lkactor.v1.TransferLeaderResponse
+	46, // [46:57] is the sub-list for method output_type
+	35, // [35:46] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_admin_proto_init() }
@@ -1492,13 +2282,14 @@ func file_lkactor_v1_admin_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lkactor_v1_admin_proto_rawDesc), len(file_lkactor_v1_admin_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   22,
+			NumEnums:      2,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
 		GoTypes:           file_lkactor_v1_admin_proto_goTypes,
 		DependencyIndexes: file_lkactor_v1_admin_proto_depIdxs,
+		EnumInfos:         file_lkactor_v1_admin_proto_enumTypes,
 		MessageInfos:      file_lkactor_v1_admin_proto_msgTypes,
 	}.Build()
 	File_lkactor_v1_admin_proto = out.File

@@ -45,6 +45,8 @@ const (
 	// AdminServiceReadHistoryProcedure is the fully-qualified name of the AdminService's ReadHistory
 	// RPC.
 	AdminServiceReadHistoryProcedure = "/lkactor.v1.AdminService/ReadHistory"
+	// AdminServiceListJobsProcedure is the fully-qualified name of the AdminService's ListJobs RPC.
+	AdminServiceListJobsProcedure = "/lkactor.v1.AdminService/ListJobs"
 	// AdminServiceGetClusterStatusProcedure is the fully-qualified name of the AdminService's
 	// GetClusterStatus RPC.
 	AdminServiceGetClusterStatusProcedure = "/lkactor.v1.AdminService/GetClusterStatus"
@@ -78,6 +80,10 @@ type AdminServiceClient interface {
 	// first (E3). It returns those that match and that the user may see. Any role may call it, and it
 	// needs no leader. The result is complete only if the stream ends without an error.
 	ReadHistory(context.Context, *pb.ReadHistoryRequest) (*connect.ServerStreamForClient[pb.ReadHistoryResponse], error)
+	// ListJobs tells how the jobs of a period went, with one row for each job name. It searches the
+	// history like ReadHistory. A server without a history answers from what it still remembers. Each
+	// response replaces the previous one: they are provisional until the last.
+	ListJobs(context.Context, *pb.ListJobsRequest) (*connect.ServerStreamForClient[pb.ListJobsResponse], error)
 	// GetClusterStatus returns the called member's view of the cluster. It needs no leader.
 	GetClusterStatus(context.Context, *pb.GetClusterStatusRequest) (*pb.GetClusterStatusResponse, error)
 	// AddMember adds a running server with an empty data directory, and waits until it is a voter.
@@ -131,6 +137,12 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			connect.WithSchema(adminServiceMethods.ByName("ReadHistory")),
 			connect.WithClientOptions(opts...),
 		),
+		listJobs: connect.NewClient[pb.ListJobsRequest, pb.ListJobsResponse](
+			httpClient,
+			baseURL+AdminServiceListJobsProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ListJobs")),
+			connect.WithClientOptions(opts...),
+		),
 		getClusterStatus: connect.NewClient[pb.GetClusterStatusRequest, pb.GetClusterStatusResponse](
 			httpClient,
 			baseURL+AdminServiceGetClusterStatusProcedure,
@@ -171,6 +183,7 @@ type adminServiceClient struct {
 	resize           *connect.Client[pb.ResizeRequest, pb.ResizeResponse]
 	backup           *connect.Client[pb.BackupRequest, pb.BackupResponse]
 	readHistory      *connect.Client[pb.ReadHistoryRequest, pb.ReadHistoryResponse]
+	listJobs         *connect.Client[pb.ListJobsRequest, pb.ListJobsResponse]
 	getClusterStatus *connect.Client[pb.GetClusterStatusRequest, pb.GetClusterStatusResponse]
 	addMember        *connect.Client[pb.AddMemberRequest, pb.AddMemberResponse]
 	removeMember     *connect.Client[pb.RemoveMemberRequest, pb.RemoveMemberResponse]
@@ -213,6 +226,11 @@ func (c *adminServiceClient) Backup(ctx context.Context, req *pb.BackupRequest) 
 // ReadHistory calls lkactor.v1.AdminService.ReadHistory.
 func (c *adminServiceClient) ReadHistory(ctx context.Context, req *pb.ReadHistoryRequest) (*connect.ServerStreamForClient[pb.ReadHistoryResponse], error) {
 	return c.readHistory.CallServerStream(ctx, connect.NewRequest(req))
+}
+
+// ListJobs calls lkactor.v1.AdminService.ListJobs.
+func (c *adminServiceClient) ListJobs(ctx context.Context, req *pb.ListJobsRequest) (*connect.ServerStreamForClient[pb.ListJobsResponse], error) {
+	return c.listJobs.CallServerStream(ctx, connect.NewRequest(req))
 }
 
 // GetClusterStatus calls lkactor.v1.AdminService.GetClusterStatus.
@@ -277,6 +295,10 @@ type AdminServiceHandler interface {
 	// first (E3). It returns those that match and that the user may see. Any role may call it, and it
 	// needs no leader. The result is complete only if the stream ends without an error.
 	ReadHistory(context.Context, *pb.ReadHistoryRequest, *connect.ServerStream[pb.ReadHistoryResponse]) error
+	// ListJobs tells how the jobs of a period went, with one row for each job name. It searches the
+	// history like ReadHistory. A server without a history answers from what it still remembers. Each
+	// response replaces the previous one: they are provisional until the last.
+	ListJobs(context.Context, *pb.ListJobsRequest, *connect.ServerStream[pb.ListJobsResponse]) error
 	// GetClusterStatus returns the called member's view of the cluster. It needs no leader.
 	GetClusterStatus(context.Context, *pb.GetClusterStatusRequest) (*pb.GetClusterStatusResponse, error)
 	// AddMember adds a running server with an empty data directory, and waits until it is a voter.
@@ -326,6 +348,12 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		connect.WithSchema(adminServiceMethods.ByName("ReadHistory")),
 		connect.WithHandlerOptions(opts...),
 	)
+	adminServiceListJobsHandler := connect.NewServerStreamHandlerSimple(
+		AdminServiceListJobsProcedure,
+		svc.ListJobs,
+		connect.WithSchema(adminServiceMethods.ByName("ListJobs")),
+		connect.WithHandlerOptions(opts...),
+	)
 	adminServiceGetClusterStatusHandler := connect.NewUnaryHandlerSimple(
 		AdminServiceGetClusterStatusProcedure,
 		svc.GetClusterStatus,
@@ -368,6 +396,8 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceBackupHandler.ServeHTTP(w, r)
 		case AdminServiceReadHistoryProcedure:
 			adminServiceReadHistoryHandler.ServeHTTP(w, r)
+		case AdminServiceListJobsProcedure:
+			adminServiceListJobsHandler.ServeHTTP(w, r)
 		case AdminServiceGetClusterStatusProcedure:
 			adminServiceGetClusterStatusHandler.ServeHTTP(w, r)
 		case AdminServiceAddMemberProcedure:
@@ -405,6 +435,10 @@ func (UnimplementedAdminServiceHandler) Backup(context.Context, *pb.BackupReques
 
 func (UnimplementedAdminServiceHandler) ReadHistory(context.Context, *pb.ReadHistoryRequest, *connect.ServerStream[pb.ReadHistoryResponse]) error {
 	return connect.NewError(connect.CodeUnimplemented, errors.New("lkactor.v1.AdminService.ReadHistory is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ListJobs(context.Context, *pb.ListJobsRequest, *connect.ServerStream[pb.ListJobsResponse]) error {
+	return connect.NewError(connect.CodeUnimplemented, errors.New("lkactor.v1.AdminService.ListJobs is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) GetClusterStatus(context.Context, *pb.GetClusterStatusRequest) (*pb.GetClusterStatusResponse, error) {
