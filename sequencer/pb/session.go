@@ -25,6 +25,20 @@ const (
 // and only let the service explain a wait.
 const MetadataParents = "lkactor.parents"
 
+// MetadataUnsent marks a session that stands for that many jobs with its name, each of which gave up
+// waiting in its client's backlog, before it had a session of its own.
+const MetadataUnsent = "lkactor.unsent"
+
+// These keys label the jobs of package graph: a run, and each attempt of its tasks.
+const (
+	MetadataGraphName    = "graph.name"
+	MetadataGraphID      = "graph.id"
+	MetadataGraphTasks   = "graph.tasks" // only of the run: how many tasks have work
+	MetadataGraphTask    = "graph.task"
+	MetadataGraphAttempt = "graph.attempt"
+	MetadataGraphAfter   = "graph.after" // the parent that ended last; all parents might exceed the limits
+)
+
 // maxParents limits the work that one session's [MetadataParents] can cause.
 const maxParents = 32
 

@@ -25,7 +25,7 @@ func (s Seconds) MarshalJSON() ([]byte, error) {
 	return strconv.AppendFloat(nil, time.Duration(s).Seconds(), 'f', -1, 64), nil
 }
 
-// A Path is the critical path of a run. Worked, Waits and Between add up to Total.
+// A Path is the critical path of a run. Worked, Waits, Between and Restart add up to Total.
 type Path struct {
 	Prefix string `json:"prefix"`
 	Period
@@ -35,7 +35,8 @@ type Path struct {
 	Worked  Seconds `json:"worked_seconds"`
 	Waits   []Wait  `json:"waits"` // longest first
 	Between Seconds `json:"between_seconds"`
-	Steps   []Step  `json:"path"` // oldest first
+	Restart Seconds `json:"restart_seconds,omitzero"` // from a graph's crash or stop until it resumed
+	Steps   []Step  `json:"path"`                     // oldest first
 
 	// These say how the period or the history falls short of the whole run.
 	BeganEarlier bool     `json:"began_earlier,omitzero"`
@@ -53,9 +54,10 @@ type Step struct {
 	Waits  []Wait  `json:"waits"` // longest first
 
 	// AfterLock is the lock that shows that the job depends on the previous step. Guess is set if
-	// there is no such lock. The first step has neither.
+	// there is no such lock. The first step has neither, and neither has a Task of a graph.
 	AfterLock string `json:"after_lock,omitzero"`
 	Guess     bool   `json:"guess,omitzero"`
+	Task      bool   `json:"task,omitzero"`
 
 	stays []wait
 }
@@ -91,14 +93,22 @@ func (r *Run) Path(until time.Time) *Path {
 	var stays []wait
 	for h := last; h.job != nil; {
 		step := newStep(h.job, h.at)
-		h = cmp.Or(h.job.predecessor, h.job.fallback)
-		step.AfterLock = h.lock
-		step.Guess = h.job != nil && h.lock == ""
+		if step.Task = h.job.graph != ""; step.Task {
+			var resumed bool
+			if h, resumed = r.taskBefore(h.job); resumed {
+				p.Restart += Period{h.at, step.From}.length()
+			}
+		} else {
+			h = cmp.Or(h.job.predecessor, h.job.fallback)
+			step.AfterLock = h.lock
+			step.Guess = h.job != nil && h.lock == ""
+		}
 		p.Steps = append(p.Steps, step)
 		p.Worked += step.Worked
 		p.Between -= step.length()
 		stays = append(stays, step.stays...)
 	}
+	p.Between -= p.Restart
 	slices.Reverse(p.Steps)
 	p.Waits = sumByLock(stays)
 	return p

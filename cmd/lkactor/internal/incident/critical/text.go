@@ -35,7 +35,11 @@ func (p *Path) Text() string {
 	rows := p.rows()
 	p.writeTable(&b, rows)
 
-	fmt.Fprintf(&b, "\nThis covers %s to %s. The order of the jobs is inferred from their locks.\n", clock(p.From), clock(p.To))
+	order := "follows the graph"
+	if slices.ContainsFunc(p.Steps, func(s Step) bool { return !s.Task }) {
+		order = "is inferred from their locks"
+	}
+	fmt.Fprintf(&b, "\nThis covers %s to %s. The order of the jobs %s.\n", clock(p.From), clock(p.To), order)
 	if slices.ContainsFunc(rows, func(s Step) bool { return s.Guess }) {
 		b.WriteString("? marks a guess: no lock links that job to the job before it.\n")
 	}
@@ -77,6 +81,9 @@ func (p *Path) writeParts(b *strings.Builder) {
 		what string
 	}
 	parts := []part{{p.Worked, "working"}, {p.Between, "between jobs"}}
+	if p.Restart > 0 {
+		parts = append(parts, part{p.Restart, "from a crash or stop until the run resumed"})
+	}
 	named := min(len(p.Waits), maxNamedLocks)
 	for _, w := range p.Waits[:named] {
 		parts = append(parts, part{w.Seconds, "waiting for " + escape.Terminal(w.Lock)})
