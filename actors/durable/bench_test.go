@@ -94,7 +94,7 @@ func BenchmarkStart(b *testing.B) {
 				m.stop()
 				b.StartTimer()
 			}
-			m = startInline(b, m.dir, Config{History: true})
+			m = startInline(b, m.dir, Config{})
 			slowest := m.maxLatency(func() { m.parts.history.Sync() })
 			b.ReportMetric(milliseconds(slowest), "history-slowest-ms")
 		})

@@ -36,10 +36,10 @@ type Config struct {
 	Member string
 	// Cluster configures replication. It is nil for a single server.
 	Cluster *Cluster
-	// History records the events in the subdirectory "history", for lkactor explain.
-	// The files may be deleted at any time. If they cannot be written, the engine continues, and
-	// the history has a gap.
-	History bool
+	// NoHistory switches off the history. Otherwise the journal records its events in the
+	// subdirectory "history", for lkactor jobs and explain. The files may be deleted at any time. If
+	// they cannot be written, the engine continues, and the history has a gap.
+	NoHistory bool
 	// HistoryFileBytes is the size at which a new history file begins. It is capped at half of
 	// HistoryMaxBytes. Each file starts with the existing leases and requests, and grows to at least
 	// twice that size.

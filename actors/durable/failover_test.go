@@ -24,7 +24,7 @@ type brake struct {
 func (b *brake) slow(delay time.Duration) { b.delay.Store(int64(delay)) }
 
 func (b *brake) options(t *testing.T) Config {
-	return Config{History: true, disk: func(write func() error) error {
+	return Config{disk: func(write func() error) error {
 		for b.stalled.Load() && t.Context().Err() == nil {
 			time.Sleep(10 * time.Millisecond)
 		}

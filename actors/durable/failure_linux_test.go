@@ -42,7 +42,7 @@ func TestFullHistoryDiskDoesNotStopTheEngine(t *testing.T) {
 	dir := tempDir(t)
 	start(t, dir, Config{}).stop()
 	enlarge := mountSmallDisk(t, filepath.Join(dir, historyDir))
-	m := start(t, dir, Config{History: true})
+	m := start(t, dir, Config{})
 	for m.DroppedHistory() < 10 {
 		m.openSession()
 	}
@@ -50,7 +50,7 @@ func TestFullHistoryDiskDoesNotStopTheEngine(t *testing.T) {
 
 	// The Raft log still has the dropped commands, so a restart fills the gap.
 	enlarge()
-	m = start(t, dir, Config{History: true})
+	m = start(t, dir, Config{})
 	m.openSession()
 	m.stopAndCheckHistory(0)
 }
@@ -58,7 +58,7 @@ func TestFullHistoryDiskDoesNotStopTheEngine(t *testing.T) {
 func TestStalledHistoryDoesNotPreventAStart(t *testing.T) {
 	t.Parallel()
 	dir := tempDir(t)
-	m := start(t, dir, Config{History: true})
+	m := start(t, dir, Config{})
 	m.openSession()
 	m.stop()
 
@@ -66,7 +66,7 @@ func TestStalledHistoryDoesNotPreventAStart(t *testing.T) {
 	checkpoint := filepath.Join(dir, historyDir, "synced.json")
 	must(t, os.Remove(checkpoint))
 	must(t, syscall.Mkfifo(checkpoint, 0o600))
-	m = start(t, dir, Config{History: true})
+	m = start(t, dir, Config{})
 	m.openSession()
 	equal(t, "commands were dropped", m.DroppedHistory() > 0, true)
 

@@ -60,7 +60,7 @@ func TestPanicStopsEngineAndNamesEntry(t *testing.T) {
 func TestPoisonedEntryFailsEveryStartUntilSkipped(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m := start(t, tempDir(t), Config{History: true})
+		m := start(t, tempDir(t), Config{})
 		m.acquire("L")
 		wantError(t, m.appendCommand(m.term(), &pb.Command{}))
 		entry := failedEntry(t, m.awaitFailure())
@@ -75,12 +75,12 @@ func TestPoisonedEntryFailsEveryStartUntilSkipped(t *testing.T) {
 		restarted = start(t, m.dir, Config{Skip: []Skip{wrong}})
 		wantError(t, restarted.awaitFailure(), "does not match")
 
-		m = start(t, m.dir, Config{History: true, Skip: []Skip{entry}})
+		m = start(t, m.dir, Config{Skip: []Skip{entry}})
 		equal(t, "position", m.acquire("L").Position, 1)
 		must(t, m.snapshot(t.Context()))
 		m.stop()
 
-		m = start(t, m.dir, Config{History: true}) // the snapshot remembers the entry
+		m = start(t, m.dir, Config{}) // the snapshot remembers the entry
 		equal(t, "position", m.acquire("L").Position, 2)
 		m.stopAndCheckHistory(0)
 

@@ -93,7 +93,7 @@ func mixTeams(m *testMember) (hiddenID string) {
 func TestHistoryShowsOnlyTheUsersLocks(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		all := newCluster(t, Config{History: true})
+		all := newCluster(t, Config{})
 		a := all.lead("a")
 		var hiddenID string
 		all.skipOnB(func() { hiddenID = mixTeams(a) })

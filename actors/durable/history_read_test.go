@@ -77,7 +77,7 @@ func (c *cluster) skipOnB(during func()) {
 // newClusterWithGap returns a cluster that has granted "before", "during" and "after". Member b has
 // no history of the second.
 func newClusterWithGap(t *testing.T) (_ *cluster, a, b, c *testMember) {
-	all := newCluster(t, Config{History: true})
+	all := newCluster(t, Config{})
 	a = all.lead("a")
 	token := a.acquire("before").Lease.Token
 	a.do(&pb.WriteRequest{Lock: "before", Key: "k", Value: "SECRET", Token: token})
@@ -152,7 +152,7 @@ func TestSearchReplacesCorruptFiles(t *testing.T) {
 func TestSearchReplacesDeletedFiles(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		all := newCluster(t, Config{History: true})
+		all := newCluster(t, Config{})
 		a := all.lead("a")
 		a.acquire("before")
 		all.converge()
@@ -176,10 +176,10 @@ func TestSearchReplacesDeletedFiles(t *testing.T) {
 func TestSearchSaysThatTheEndIsMissing(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m := start(t, tempDir(t), Config{History: true})
+		m := start(t, tempDir(t), Config{})
 		m.acquire("on")
 		m.stop()
-		m = start(t, m.dir, Config{})
+		m = start(t, m.dir, Config{NoHistory: true})
 		m.acquire("off")
 		m.wantHistory("on lost")
 	})
@@ -189,9 +189,10 @@ func TestMemberWithoutAHistorySearchesThatOfTheOthers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		all := newStoppedCluster(t, "a", "b", "c")
+		all.options.NoHistory = true
 		all.start("a")
 		all.start("b")
-		all.options.History = true
+		all.options.NoHistory = false
 		c := all.start("c")
 		a := all.lead("a")
 		a.acquire("L")
@@ -214,7 +215,7 @@ func TestMemberWithoutAHistorySearchesThatOfTheOthers(t *testing.T) {
 func TestCanceledSearchStops(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m := start(t, tempDir(t), Config{History: true})
+		m := start(t, tempDir(t), Config{})
 		open := openRequest()
 		open.Metadata = map[string]string{"padding": strings.Repeat("x", 1000)}
 		for range 400 {
@@ -235,7 +236,7 @@ func TestCanceledSearchStops(t *testing.T) {
 func TestMembersServeOnlyHistoryFiles(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		all := newCluster(t, Config{History: true})
+		all := newCluster(t, Config{})
 		a := all.lead("a")
 		members := a.parts.node.Members().Members
 		b := members[slices.IndexFunc(members, func(m member.Member) bool { return m.Name == "b" })]
@@ -250,10 +251,10 @@ func TestMembersServeOnlyHistoryFiles(t *testing.T) {
 func TestHistoryOfAnotherClusterIsNotServed(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		other := start(t, tempDir(t), Config{History: true})
+		other := start(t, tempDir(t), Config{})
 		other.acquire("SECRET")
 		other.stop()
-		all := newCluster(t, Config{})
+		all := newCluster(t, Config{NoHistory: true})
 		a := all.lead("a")
 		must(t, os.CopyFS(filepath.Join(a.dir, historyDir), os.DirFS(filepath.Join(other.dir, historyDir))))
 		a.wantHistory("lost", "another cluster")
@@ -265,7 +266,7 @@ func TestHistoryOfAnotherClusterIsNotServed(t *testing.T) {
 func TestHistoryFromBeforeARestoreIsNotContinued(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		old := start(t, tempDir(t), Config{History: true})
+		old := start(t, tempDir(t), Config{})
 		old.acquire("backed up")
 		backup := old.backUp()
 		for range 5 {
@@ -278,7 +279,7 @@ func TestHistoryFromBeforeARestoreIsNotContinued(t *testing.T) {
 		dir := tempDir(t)
 		must(t, restore(dir, backup, 1000))
 		must(t, os.CopyFS(filepath.Join(dir, historyDir), os.DirFS(filepath.Join(old.dir, historyDir))))
-		m := start(t, dir, Config{History: true})
+		m := start(t, dir, Config{})
 		m.acquire("after")
 		m.wantHistory("(backed up) after") // the restored member then revokes that lease
 		equal(t, "files", len(m.stopAndCheckHistory(0)), 1)

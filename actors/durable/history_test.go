@@ -80,7 +80,7 @@ func TestE3_HistoryHasTheEventsOfWatch(t *testing.T) {
 			revision := m.records()[0].GetEngine().Revision
 			m.stop()
 
-			m = start(t, m.dir, Config{History: true, HistoryFileBytes: 4 << 10})
+			m = start(t, m.dir, Config{HistoryFileBytes: 4 << 10})
 			eventually(t, "leadership", m.isLeader)
 			m.sendRandom(commands[split:], sessions)
 			var events []*pb.Event
@@ -132,7 +132,7 @@ func asWatched(e *pb.Event) *pb.Event {
 func TestHistoryChecksDetectCorruption(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m := start(t, tempDir(t), Config{History: true, HistoryFileBytes: 1000})
+		m := start(t, tempDir(t), Config{HistoryFileBytes: 1000})
 		for range 10 {
 			m.acquire("L")
 			synctest.Wait()
@@ -171,7 +171,7 @@ func TestE3_NewFileOnlyAfterGap(t *testing.T) {
 		{history: true, files: 2},
 		{history: true, files: 2},
 	} {
-		m := start(t, dir, Config{History: run.history})
+		m := start(t, dir, Config{NoHistory: !run.history})
 		m.acquire("L")
 		if run.snapshot {
 			must(t, m.snapshot(t.Context()))
@@ -186,7 +186,7 @@ func TestE3_NewFileOnlyAfterGap(t *testing.T) {
 func TestE3_NewFileAfterInstalledSnapshot(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Config{History: true})
+		c := newCluster(t, Config{})
 		leader := c.leader()
 		populate(leader)
 		c.converge()
@@ -210,7 +210,7 @@ func TestE3_NewFileAfterInstalledSnapshot(t *testing.T) {
 func TestE3_HistoryIsSyncedBeforeASnapshot(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m := start(t, tempDir(t), Config{History: true})
+		m := start(t, tempDir(t), Config{})
 		m.acquire("L")
 		synctest.Wait()
 		must(t, m.snapshot(t.Context()))
@@ -227,9 +227,9 @@ func TestDroppedHistoryIsCounted(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		dir := tempDir(t)
-		start(t, dir, Config{}).stop()
+		start(t, dir, Config{NoHistory: true}).stop()
 		must(t, os.WriteFile(filepath.Join(dir, historyDir), nil, 0o600)) // in place of the directory
-		m := start(t, dir, Config{History: true})
+		m := start(t, dir, Config{})
 		m.acquire("L")
 		synctest.Wait()
 		equal(t, "dropped commands", m.DroppedHistory(), m.records()[0].GetEngine().Applied)
@@ -251,10 +251,10 @@ func TestHistoryFollowsItsOptions(t *testing.T) {
 			equal(t, "the file names its cluster", strings.Contains(texts[len(texts)-1], m.ClusterID()), true)
 			return names
 		}
-		if names := files(Config{History: true, HistoryFileBytes: 1000}); len(names) < 3 {
+		if names := files(Config{HistoryFileBytes: 1000}); len(names) < 3 {
 			t.Errorf("got the files %v, want several", names)
 		}
-		if names := files(Config{History: true, HistoryMaxBytes: 200}); len(names) != 1 {
+		if names := files(Config{HistoryMaxBytes: 200}); len(names) != 1 {
 			t.Errorf("got the files %v, want only the newest", names)
 		}
 	})
@@ -263,7 +263,7 @@ func TestHistoryFollowsItsOptions(t *testing.T) {
 func TestE3_KeepAlivesLeaveOnlyAMarkEachMinute(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m := start(t, tempDir(t), Config{History: true})
+		m := start(t, tempDir(t), Config{})
 		keepAlive := &pb.KeepAliveRequest{SessionId: m.openSession()}
 		countLines := func() int {
 			time.Sleep(time.Second) // the recorder delays its writes

@@ -36,7 +36,7 @@ func TestOptionDefaults(t *testing.T) {
 
 func TestJournalServesOneEngine(t *testing.T) {
 	t.Parallel()
-	j, err := Open(tempDir(t), Config{History: true})
+	j, err := Open(tempDir(t), Config{})
 	must(t, err)
 	_, statusErr := j.Status(t.Context())
 	for _, err := range []error{

@@ -60,7 +60,7 @@ func (r report) print() {
 func runChild(t *testing.T, configJSON string) {
 	var config childConfig
 	must(t, json.Unmarshal([]byte(configJSON), &config))
-	o := Config{Member: config.Member, History: true, HistoryFileBytes: 256 << 10, snapshotBytes: every(256 << 10)}
+	o := Config{Member: config.Member, HistoryFileBytes: 256 << 10, snapshotBytes: every(256 << 10)}
 	if config.Members != nil {
 		o.Cluster = &Cluster{Members: config.Members, Timeout: 150 * time.Millisecond}
 	}

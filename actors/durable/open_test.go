@@ -112,15 +112,15 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 		want    string
 	}{
 		"another member":   {used, Config{Member: "b"}, `belongs to member "a", not "b"; set Config.Member`},
-		"higher format":    {inFormat(unknownFormat), Config{History: true}, "member.json: " + unknownFormatError},
-		"lower format":     {inFormat(member.Format - 1), Config{History: true}, "member.json: unsupported format 3"},
+		"higher format":    {inFormat(unknownFormat), Config{}, "member.json: " + unknownFormatError},
+		"lower format":     {inFormat(member.Format - 1), Config{}, "member.json: unsupported format 3"},
 		"foreign file":     {with("notes.txt", "x"), Config{}, "contains notes.txt"},
 		"missing log":      {without(store.LogDir), Config{}, "replace this member or restore a backup"},
 		"missing mark":     {without(store.MarkFile), Config{}, "replace this member or restore a backup"},
 		"missing identity": {without(store.IdentityFile), Config{}, "no member.json; if a member has used it"},
-		"missing snapshot": {lostSnapshot, Config{History: true}, "a snapshot is missing"},
+		"missing snapshot": {lostSnapshot, Config{}, "a snapshot is missing"},
 		"corrupt snapshot": {corruptSnapshot, Config{}, "replace this member or restore a backup"},
-		"missing list":     {clusterMember, Config{History: true}, "set Config.Cluster"},
+		"missing list":     {clusterMember, Config{}, "set Config.Cluster"},
 		"in use":           {inUse, Config{}, fmt.Sprint("process ", os.Getpid())},
 		"beyond loopback":  {nil, members("10.0.0.1:1", "localhost:2"), "beyond loopback; set Cluster.TLS"},
 		"no address":       {nil, members("", "localhost:2"), `no address for "a"`},
@@ -150,7 +150,7 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 func TestFilesArePrivate(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "a", "b")
-	m := start(t, dir, Config{History: true})
+	m := start(t, dir, Config{})
 	m.acquire("L")
 	must(t, m.snapshot(t.Context()))
 	m.stop()
@@ -162,7 +162,7 @@ func TestFilesArePrivate(t *testing.T) {
 
 func TestRelativePathSurvivesChdir(t *testing.T) {
 	t.Chdir(t.TempDir())
-	m := start(t, "locks", Config{History: true})
+	m := start(t, "locks", Config{})
 	t.Chdir(t.TempDir())
 	m.acquire("L")
 	must(t, m.snapshot(t.Context()))
@@ -233,7 +233,7 @@ func TestHistoryDoesNotRecreateMovedDirectory(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		dir := filepath.Join(tempDir(t), "locks")
-		j, err := Open(dir, Config{History: true})
+		j, err := Open(dir, Config{})
 		must(t, err)
 		must(t, os.Rename(dir, dir+".old"))
 		m, err := startEngine(t, j, actors.Config{})
@@ -263,7 +263,7 @@ func TestIdleServerNoticesEmptiedDirectory(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		dir := tempDir(t)
-		m := start(t, dir, Config{History: true})
+		m := start(t, dir, Config{})
 		time.Sleep(time.Minute)
 		entries, err := os.ReadDir(dir)
 		must(t, err)

@@ -142,7 +142,7 @@ func (f *fleet) start(name string) {
 	if cluster != nil {
 		cluster.intercept = func(links node.Network) node.Network { return &simLinks{links, f.network, disk, self} }
 	}
-	o := Config{Member: name, Cluster: cluster, History: true, disk: disk.writeLog, snapshotBytes: every(f.snapshotBytes)}
+	o := Config{Member: name, Cluster: cluster, disk: disk.writeLog, snapshotBytes: every(f.snapshotBytes)}
 	o.HistoryFileBytes = 16 << 10
 	o.intercept = func(m node.StateMachine) node.StateMachine { return checkedMachine{m, f.checker, f.audit, self} }
 	j, err := Open(disk.dir, o)

@@ -130,7 +130,7 @@ func (m slowMachine) Apply(e *raftpb.Entry) error {
 func TestSingleServerQueriesNoFormerMembers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, Config{})
+		c := newCluster(t, Config{NoHistory: true})
 		a := c.lead("a")
 		a.acquire("L")
 		must(t, a.RemoveMember(t.Context(), "b"))
@@ -138,7 +138,7 @@ func TestSingleServerQueriesNoFormerMembers(t *testing.T) {
 		c.stopAll()
 
 		slow := func(m node.StateMachine) node.StateMachine { return slowMachine{m} }
-		a = start(t, a.dir, Config{intercept: slow})
+		a = start(t, a.dir, Config{NoHistory: true, intercept: slow})
 		eventually(t, "the replay", func() bool { return a.applied() > 0 })
 		equal(t, "members in the replayed log", len(a.parts.node.Members().Members), 3)
 		equal(t, "members in the status", a.memberList(), "a")

@@ -19,7 +19,7 @@ const readHistory = "AdminService/ReadHistory"
 
 // startWithHistory starts a single server in a bubble.
 func startWithHistory(t *testing.T, config Config) (*harness, *pipeListener) {
-	journal, err := durable.Open(t.TempDir(), durable.Config{Member: "a", History: true})
+	journal, err := durable.Open(t.TempDir(), durable.Config{Member: "a"})
 	check(t, err)
 	t.Cleanup(func() { _ = journal.Close() })
 	l := newPipeListener()

@@ -146,7 +146,8 @@ func (f *explainFlags) endsBefore(log *trace.Log) bool {
 func (f *explainFlags) checkCoverage(log *trace.Log, isEmpty bool) error {
 	if log.IsHistory() && !log.First.Valid {
 		return cli.Exitf(cli.ExitFailed, "no member has a history that can be read; "+
-			"it has been deleted, or the servers run with --history=false")
+			"it has been deleted, or switched off with 'lkactor serve --history=false' or, in an embedded engine, "+
+			"with durable.Config.NoHistory")
 	}
 	if isEmpty && log.EndIsLost && !isAfter(log.Last, log.First) {
 		return cli.Exitf(cli.ExitData, "no history file for that time could be read")

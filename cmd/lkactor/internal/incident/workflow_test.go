@@ -85,7 +85,7 @@ func withHistory(t *testing.T, jobs func(*testing.T, *client.Client)) (dir strin
 	dir = t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		defer time.Sleep(time.Minute) // for Proto.Actor's log of dead letters
-		journal, err := durable.Open(dir, durable.Config{History: true})
+		journal, err := durable.Open(dir, durable.Config{})
 		if err != nil {
 			t.Fatal(err)
 		}

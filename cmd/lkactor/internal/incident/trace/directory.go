@@ -23,7 +23,8 @@ func NewDirectory(dir string) (*Log, error) {
 	case err != nil:
 		return nil, err
 	case len(source.Files) == 0:
-		return nil, fmt.Errorf("%s has no history files; a server writes them to DATA/history", dir)
+		return nil, fmt.Errorf("%s has no history files; a server or an embedded journal writes them to DATA/history, "+
+			"unless it has --history=false or durable.Config.NoHistory", dir)
 	}
 
 	// A search orders events by the numbers of their commands. Those mean nothing across clusters,
