@@ -15,6 +15,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/internal/backlog"
 	"github.com/leasekeeper/lkactor/actors/internal/timing"
 	"github.com/leasekeeper/lkactor/actors/job"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 // An excuse is a kind of failure that does not use up an attempt.
@@ -94,6 +95,8 @@ func (r *run) attempt(ctx, open context.Context, n *node) {
 	case e.err == nil:
 		n.Status, n.Attempts = AlreadyDone, 0
 	case !e.started && cmp.Or(ctx.Err(), r.WaitContext.Err(), open.Err()) != nil:
+	case !e.started && (errors.Is(e.err, client.ErrClosed) || errors.Is(e.err, client.ErrStopped)):
+		r.yield(e.err) // the run's own job learns of that a moment later
 	case !e.started && errors.Is(e.err, backlog.ErrStalled):
 		// A nested job gives up on a full quota after a minute. A task waits on, like a job of its own.
 		if r.working.Load() == 0 {
@@ -144,10 +147,10 @@ func (r *run) runTask(ctx, open context.Context, n *node) (e ending) {
 	}
 	j := r.newJob(r.taskName(n), locks)
 	j.WaitContext = open
-	j.Metadata[labelTask] = t.Name
-	j.Metadata[labelAttempt] = strconv.Itoa(n.Attempts)
+	j.Metadata[pb.MetadataGraphTask] = t.Name
+	j.Metadata[pb.MetadataGraphAttempt] = strconv.Itoa(n.Attempts)
 	if n.after != "" {
-		j.Metadata[labelAfter] = n.after
+		j.Metadata[pb.MetadataGraphAfter] = n.after
 	}
 	defer func() {
 		if value := recover(); value != nil {
