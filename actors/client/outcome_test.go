@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -83,6 +85,29 @@ func TestDrainedJobReportsNoOutcome(t *testing.T) {
 		result, _ := s.client.Run(t.Context(), client.Job{Locks: claims("a"), WaitContext: drain}, noWork)
 		wantEqual(t, "result", result.Outcome, client.Drained)
 		wantEqual(t, "outcomes", s.reported(), "UNSPECIFIED 0")
+	})
+}
+
+func TestJobsThatGiveUpInTheBacklogAreReported(t *testing.T) {
+	withSpy(t, func(t *testing.T, s *spy, c *client.Client) {
+		acquire(t, open(t, c, "holder"), "a")
+		s.on("open_session", s.delayResponse(time.Millisecond))
+		var jobs sync.WaitGroup
+		for range 2000 {
+			jobs.Go(func() {
+				result, _ := s.client.Run(t.Context(), client.Job{Name: "job", Locks: claims("a"), Wait: time.Minute}, noWork)
+				wantEqual(t, "outcome", result.Outcome, client.TimedOut)
+			})
+		}
+		jobs.Wait()
+		opens, _ := s.sent("open_session")
+		counted := strings.Count(s.reported(), "FAILED")
+		for _, req := range opens {
+			n, _ := strconv.Atoi(req.GetOpenSession().Metadata[pb.MetadataUnsent])
+			counted += max(n-1, 0)
+		}
+		wantEqual(t, "jobs", counted, 2000)
+		wantEqual(t, "the reports are in bulk", len(opens) < 300, true)
 	})
 }
 
