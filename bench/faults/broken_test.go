@@ -32,7 +32,7 @@ var bugs = []struct {
 	{"accepts-stale-tokens", "lockactor/cell/cell.go", "Write", "c.accepted = 0", "rolling", errNotLinearizable},
 	{"drops-sessions", "sequencer/machine/sessions.go", "keepAlive",
 		"m.closeSession(&pb.CloseSessionRequest{SessionId: req.SessionId})", "rolling", errLost},
-	{"ignores-losses", "actors/client/confirm.go", "wasMissing", "return", "jobs end", errSilentLoss},
+	{"ignores-losses", "actors/client/lease_state.go", "wasMissing", "return", "jobs end", errSilentLoss},
 	{"forgets-on-restart", "actors/durable/journal.go", "Open", "bugOS.RemoveAll(dir)", "kill all", errNotLinearizable},
 }
 
