@@ -32,6 +32,7 @@ type head struct {
 	hasSince          bool
 	repeated          bool
 	lock, session     []byte // the session is an ID
+	tail              []byte // what follows that ID, unless the head is from a decoded event
 }
 
 // parseHead reads the start of a line from AppendLine. It reports false for any other layout, and
@@ -56,6 +57,7 @@ func parseHead(text []byte) (h head, ok bool) {
 	rest, h.repeated = bytes.CutPrefix(rest, []byte(`,"repeated":true`))
 	h.lock = field(`,"lock":"`)
 	h.session = field(`,"session":{"id":"`)
+	h.tail = rest
 
 	// Most events have a lock and a session, and three frequent types have only one of them. The
 	// remaining types are rare, so they are left to the full decoder.

@@ -25,6 +25,8 @@ type pager struct {
 	send func(*pb.ReadHistoryResponse) error
 	err  error
 
+	visit func(*Brief) // if not nil, it gets the events
+
 	page     *pb.ReadHistoryResponse
 	pageSize int
 	sent     time.Time // when the latest response was sent
@@ -42,7 +44,17 @@ func (p *pager) warn(text string) {
 	p.grow(len(text))
 }
 
+// divert passes all events to visit. No page will fill up, so the first one is sent early.
+func (p *pager) divert(visit func(*Brief)) {
+	p.visit = visit
+	p.sent = p.sent.Add(-pageInterval * 2 / 3)
+}
+
 func (p *pager) add(e *pb.Event) {
+	if p.visit != nil {
+		p.visit(BriefOf(e))
+		return
+	}
 	p.page.Events = append(p.page.Events, e)
 	p.grow(proto.Size(e))
 }

@@ -1,0 +1,117 @@
+package history
+
+import (
+	"bytes"
+	"time"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// A Brief is an event that may not have been decoded. Decoding takes ten times as long as reading
+// a line, so a reader of all events decodes only the rare ones. A Brief from a search, and the
+// slices that it has or returns, are valid only during the call of [Search.Visit].
+type Brief struct {
+	Type      pb.EventType
+	Cause     pb.Cause
+	Time      time.Time
+	Repeated  bool
+	Lock      []byte
+	SessionID []byte
+	// Line is the text of the event, for [DecodeLine]. It is nil if the event has been decoded.
+	Line []byte
+
+	tail  []byte // the part of Line after the session's ID
+	event *pb.Event
+}
+
+// BriefOf returns the brief of a decoded event.
+func BriefOf(e *pb.Event) *Brief {
+	return &Brief{
+		Type:      e.Type,
+		Cause:     e.Cause,
+		Time:      e.Time.AsTime(),
+		Repeated:  e.Repeated,
+		Lock:      []byte(e.Lock),
+		SessionID: []byte(e.Session.GetId()),
+		event:     e,
+	}
+}
+
+func (b *Brief) read(l *line) {
+	if l.event != nil {
+		*b = *BriefOf(l.event)
+		return
+	}
+	*b = Brief{
+		Type:      l.kind,
+		Cause:     l.cause,
+		Time:      parseTime(l.time),
+		Repeated:  l.repeated,
+		Lock:      l.lock,
+		SessionID: l.session,
+		Line:      l.text,
+		tail:      l.tail,
+	}
+}
+
+// Event returns the whole event, or nil if the rest of its line is corrupt.
+func (b *Brief) Event() *pb.Event {
+	if b.event == nil {
+		b.event = DecodeLine(b.Line)
+	}
+	return b.event
+}
+
+// SessionName returns the name of the event's session.
+func (b *Brief) SessionName() []byte {
+	if rest, ok := bytes.CutPrefix(b.tail, []byte(`,"name":"`)); ok {
+		end := bytes.IndexByte(rest, '"')
+		if end >= 0 && bytes.IndexByte(rest[:end], '\\') < 0 {
+			return rest[:end]
+		}
+	}
+	return []byte(b.Event().GetSession().GetName())
+}
+
+// MayHaveLabels reports false if no key of the session's metadata begins with "graph." or
+// "lkactor.".
+func (b *Brief) MayHaveLabels() bool {
+	for rest := b.tail; b.event == nil; {
+		dot := bytes.IndexByte(rest, '.')
+		if dot < 0 {
+			return false
+		}
+		if bytes.HasSuffix(rest[:dot], []byte(`"graph`)) || bytes.HasSuffix(rest[:dot], []byte(`"lkactor`)) {
+			return true
+		}
+		rest = rest[dot+1:]
+	}
+	return true
+}
+
+// Names and metadata cannot imitate the fields below, because their values are always strings, in
+// which quotes are escaped.
+
+// Partial returns the field of that name.
+func (b *Brief) Partial() bool {
+	if b.event != nil {
+		return b.event.Partial
+	}
+	return bytes.Contains(b.tail, []byte(`partial":true`))
+}
+
+var success = &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_KIND_SUCCEEDED}
+
+// Outcome returns the field of that name. The caller must not modify it.
+func (b *Brief) Outcome() *pb.Outcome {
+	if b.event == nil {
+		_, rest, found := bytes.Cut(b.tail, []byte(`outcome":{`))
+		if !found {
+			return nil
+		}
+		if bytes.HasPrefix(rest, []byte(`"kind":"OUTCOME_KIND_SUCCEEDED"}`)) {
+			return success
+		}
+	}
+	return b.Event().GetOutcome()
+}

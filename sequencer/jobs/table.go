@@ -1,0 +1,288 @@
+// Package jobs tells how jobs went. It is the only place that decides how a run has ended, whether
+// that is a failure, and whether a later run has made it good.
+//
+// A run is one session, and a job is the runs that share a name. [Judge] and [Run] describe one run.
+// A [Table] turns the events of a period into one row for each job, and [Search] fills one from a
+// history. The same events always give the same answer.
+package jobs
+
+import (
+	"bytes"
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/leasekeeper/lkactor/sequencer/history"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+const (
+	// maxNames limits the rows of a table. At the limit, it forgets the less urgent half.
+	maxNames = 10_000
+	// maxTasks likewise limits the tasks of the graphs' runs that have not succeeded.
+	maxTasks = 200_000
+	// maxListed limits the rows of an answer, and the runs of the selected job.
+	maxListed = 1000
+)
+
+// A Query selects runs.
+type Query struct {
+	// From and To select the runs that ended in this period or were open at its end. Either may be
+	// zero.
+	From, To time.Time
+	// Text selects the jobs whose names contain it, in any letter case.
+	Text string
+}
+
+// A Table has a row for each job. Its memory depends on the number of sessions that are open at the
+// same time, but not on the number of runs or names. It is not safe for concurrent use.
+type Table struct {
+	query Query
+	text  []byte // in lower case
+
+	open  map[string]*Run // by session ID
+	spare []*Run
+	rows  map[string]*row
+	tasks int // in all rows
+
+	runs, failures uint64
+	// forgotten and forgottenFailing count the rows that were dropped. A name may count repeatedly.
+	forgotten, forgottenFailing int
+
+	gaps       int
+	firstGap   *pb.Event
+	pendingGap time.Time // the end of a gap whose repeated events are being read, or zero
+}
+
+// A row has the runs of one job that have ended.
+type row struct {
+	name           string
+	runs, failures uint64
+	failing        bool // no run has made the last failure good
+	last           Run
+	lastFailure    Run
+	lastSuccess    time.Time
+	longest        time.Duration // the work of a run that went well
+	refusals       int           // how many of the latest runs were refused
+
+	graph *graphRun // nil for an ordinary job
+
+	// recent is a ring of the latest runs, if the query may select this job.
+	recent      []Run
+	recentCount int
+	keepsRuns   bool
+}
+
+// NewTable returns an empty table.
+func NewTable(q Query) *Table {
+	return &Table{
+		query: q,
+		text:  bytes.ToLower([]byte(q.Text)),
+		open:  make(map[string]*Run),
+		rows:  make(map[string]*row),
+	}
+}
+
+// Add notes the next event. Events from before the period tell how its runs began.
+func (t *Table) Add(e *pb.Event) { t.visit(history.BriefOf(e)) }
+
+func (t *Table) visit(b *history.Brief) {
+	if !b.Repeated {
+		t.closeGap()
+	}
+	if b.Type == pb.EventType_EVENT_TYPE_GAP {
+		t.openGap(b.Event())
+		return
+	}
+	if !concernsRun(b) || t.isAfterPeriod(b.Time) {
+		return
+	}
+	r := t.open[string(b.SessionID)]
+	if r == nil {
+		r = t.newRun()
+		t.open[string(b.SessionID)] = r
+	}
+	r.add(b)
+	if r.over {
+		delete(t.open, string(b.SessionID))
+		t.finish(r)
+	}
+}
+
+func (t *Table) isAfterPeriod(at time.Time) bool { return !t.query.To.IsZero() && at.After(t.query.To) }
+
+func (t *Table) newRun() *Run {
+	if len(t.spare) == 0 {
+		return new(Run)
+	}
+	r := t.spare[len(t.spare)-1]
+	t.spare = t.spare[:len(t.spare)-1]
+	r.set(&Run{})
+	return r
+}
+
+// openGap forgets the claims of the open runs. The repeated events that follow restore them.
+func (t *Table) openGap(gap *pb.Event) {
+	if gap.Since != nil && t.isAfterPeriod(gap.Since.AsTime()) {
+		return
+	}
+	t.pendingGap = gap.Time.AsTime()
+	if t.pendingGap.After(t.query.From) {
+		t.gaps++
+		t.firstGap = cmp.Or(t.firstGap, gap)
+	}
+	for _, r := range t.open {
+		r.unconfirmed = true
+		r.held = r.held[:0]
+		if r.request == queued {
+			r.request = withdrawn
+		}
+	}
+}
+
+// closeGap ends the runs that no event has repeated after a gap.
+func (t *Table) closeGap() {
+	if t.pendingGap.IsZero() {
+		return
+	}
+	for _, id := range slices.Sorted(maps.Keys(t.open)) {
+		if r := t.open[id]; r.unconfirmed {
+			r.end(t.pendingGap, pb.Cause_CAUSE_UNSPECIFIED)
+			delete(t.open, id)
+			t.finish(r)
+		}
+	}
+	t.pendingGap = time.Time{}
+}
+
+func (t *Table) matches(name []byte) bool {
+	return len(t.text) == 0 || bytes.Contains(bytes.ToLower(name), t.text)
+}
+
+// rowName returns the name of the row that a run belongs to. A task is a job of its own if the query
+// selects it without its graph's run.
+func (t *Table) rowName(r *Run) (name []byte, inGraph bool) {
+	if graph := r.label(pb.MetadataGraphName); graph != "" {
+		if name := []byte(graph + "/" + r.label(pb.MetadataGraphID)); t.matches(name) {
+			return name, true
+		}
+	}
+	return r.name, false
+}
+
+// finish adds a run that has ended to its row, and recycles it.
+func (t *Table) finish(r *Run) {
+	t.spare = append(t.spare, r)
+	name, inGraph := t.rowName(r)
+	inPeriod := !r.ended.Before(t.query.From)
+	if !r.isJob() || !inPeriod && !inGraph {
+		return
+	}
+	job := t.rows[string(name)]
+	if job == nil {
+		if !t.matches(name) {
+			return
+		}
+		job = t.newRow(string(name))
+	}
+
+	state := r.state()
+	if inGraph {
+		job.graph = cmp.Or(job.graph, new(graphRun))
+		t.tasks -= len(job.graph.tasks)
+		job.graph.add(r, state)
+		t.tasks += len(job.graph.tasks)
+	}
+	if inPeriod {
+		t.count(job, r, state, inGraph && r.isTask())
+	}
+	if len(t.rows) > maxNames || t.tasks > maxTasks {
+		t.forget()
+	}
+}
+
+func (t *Table) newRow(name string) *row {
+	isOnlyMatch := len(t.rows) == 0 && t.query.Text != ""
+	job := &row{name: name, keepsRuns: isOnlyMatch || t.isExact(name)}
+	t.rows[name] = job
+	return job
+}
+
+func (t *Table) isExact(name string) bool { return name != "" && strings.EqualFold(name, t.query.Text) }
+
+func (t *Table) count(job *row, r *Run, state pb.RunState, isTask bool) {
+	if job.keepsRuns {
+		if len(job.recent) < maxListed {
+			job.recent = append(job.recent, Run{})
+		}
+		job.recent[job.recentCount%maxListed].set(r)
+		job.recentCount++
+	}
+	if isTask {
+		if job.runs == 0 { // the run's own job is still open, or the user may not see it
+			job.last.set(r)
+		}
+		return
+	}
+
+	n := r.count()
+	job.runs += n
+	t.runs += n
+	job.last.set(r)
+	job.refusals++
+	if state != pb.RunState_RUN_STATE_REFUSED {
+		job.refusals = 0
+	}
+	switch {
+	case r.isFailure(state):
+		job.failures += n
+		t.failures += n
+		job.failing = true
+		job.lastFailure.set(r)
+	case r.makesGood(state):
+		job.failing = false
+		job.longest = max(job.longest, r.workTime(r.ended))
+	}
+	if state == pb.RunState_RUN_STATE_SUCCEEDED {
+		job.lastSuccess = r.ended
+	}
+}
+
+// health judges a job by the runs that have ended.
+func (job *row) health() pb.JobHealth {
+	switch {
+	case job.failing, job.runs == 0 && job.graph.hasFailedTask():
+		return pb.JobHealth_JOB_HEALTH_FAILING
+	case job.failures > 0:
+		return pb.JobHealth_JOB_HEALTH_RECOVERED
+	}
+	return pb.JobHealth_JOB_HEALTH_OK
+}
+
+// forget drops rows until the table is half full. It keeps those that an answer lists first.
+func (t *Table) forget() {
+	rows := slices.SortedFunc(maps.Values(t.rows), func(a, b *row) int {
+		if order := cmp.Or(cmp.Compare(a.health(), b.health()), b.last.ended.Compare(a.last.ended)); order != 0 {
+			return order
+		}
+		return strings.Compare(a.name, b.name)
+	})
+	t.tasks = 0
+	for i, job := range rows {
+		tasks := 0
+		if job.graph != nil {
+			tasks = len(job.graph.tasks)
+		}
+		if i < maxNames/2 && t.tasks+tasks <= maxTasks/2 || t.isExact(job.name) && tasks <= maxTasks/2 {
+			t.tasks += tasks
+			continue
+		}
+		delete(t.rows, job.name)
+		t.forgotten++
+		if job.health() == pb.JobHealth_JOB_HEALTH_FAILING {
+			t.forgottenFailing++
+		}
+	}
+}
