@@ -95,6 +95,28 @@ func isRevocation(e *lease.Event) bool {
 	return false
 }
 
+// forcedLeases has the leases that a user has ended by force.
+type forcedLeases map[forcedLease]bool
+
+type forcedLease struct {
+	lock  string
+	token lease.Token
+	user  string
+}
+
+// supersede reports whether p revokes a lease that the same user then ended by force, as a forced
+// RevokeSession does. It must be called for each problem, newest first.
+func (f forcedLeases) supersede(p *problem) bool {
+	if p.Cause != lease.CauseRevoked || p.Detail == nil {
+		return false
+	}
+	key := forcedLease{p.Lock, p.Token, p.Detail.User}
+	if p.Type == lease.EventLeaseEnded {
+		f[key] = true
+	}
+	return p.Type == lease.EventRevoked && f[key]
+}
+
 // A problemFilter selects the problems that a request asks for and its user may see.
 type problemFilter struct {
 	req      *pb.ListProblemsRequest
@@ -153,8 +175,9 @@ func (f *Feed) ListProblems(
 	selection := problemFilter{req: req, visible: newFilter(user, "", "")}
 	newest := func(buffer *recent[problem]) []*pb.Event {
 		page := wire.Page[*pb.Event]{MaxItems: req.GetPageSize(), MaxBytes: maxProblemListBytes}
+		forced := make(forcedLeases)
 		for i := buffer.len - 1; i >= 0 && !page.Full(); i-- {
-			if p := &buffer.at(i).item; selection.matches(p) {
+			if p := &buffer.at(i).item; !forced.supersede(p) && selection.matches(p) {
 				page.Add(p.event(user))
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	durationpb "google.golang.org/protobuf/types/known/durationpb"
+	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -26,7 +27,7 @@ type ListSessionsRequest_State int32
 
 const (
 	ListSessionsRequest_STATE_UNSPECIFIED ListSessionsRequest_State = 0
-	// It has a queued request.
+	// It has a queued request, or a job that is nested in it has one.
 	ListSessionsRequest_STATE_WAITING ListSessionsRequest_State = 1
 	// It is not waiting, and has a lease that the user may see.
 	ListSessionsRequest_STATE_HOLDING ListSessionsRequest_State = 2
@@ -2541,7 +2542,9 @@ type ListProblemsResponse struct {
 	// that was cleared is EVENT_TYPE_MIN_HOLD_ENDED.
 	Revocations []*Event `protobuf:"bytes,5,rep,name=revocations,proto3" json:"revocations,omitempty"`
 	// The EVENT_TYPE_SESSION_ENDED of each job whose outcome is not a success.
-	FailedJobs    []*Event `protobuf:"bytes,6,rep,name=failed_jobs,json=failedJobs,proto3" json:"failed_jobs,omitempty"`
+	FailedJobs []*Event `protobuf:"bytes,6,rep,name=failed_jobs,json=failedJobs,proto3" json:"failed_jobs,omitempty"`
+	// The lists have nothing from before this time, because a snapshot does not include them.
+	Since         *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=since,proto3" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2614,6 +2617,13 @@ func (x *ListProblemsResponse) GetRevocations() []*Event {
 func (x *ListProblemsResponse) GetFailedJobs() []*Event {
 	if x != nil {
 		return x.FailedJobs
+	}
+	return nil
+}
+
+func (x *ListProblemsResponse) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
 	}
 	return nil
 }
@@ -4351,7 +4361,10 @@ type GetStatsResponse_Blocker struct {
 	Size *uint32 `protobuf:"varint,12,opt,name=size,proto3,oneof" json:"size,omitempty"`
 	// Set if the holder is waiting, through a nested job, for its own lease on lock. The service
 	// does not break such a cycle (A6).
-	Cycle         bool `protobuf:"varint,13,opt,name=cycle,proto3" json:"cycle,omitempty"`
+	Cycle bool `protobuf:"varint,13,opt,name=cycle,proto3" json:"cycle,omitempty"`
+	// If sessions wait for several of its locks: the 3 locks that account for most of blocked,
+	// largest share first.
+	Shares        []*GetStatsResponse_Share `protobuf:"bytes,14,rep,name=shares,proto3" json:"shares,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4477,6 +4490,66 @@ func (x *GetStatsResponse_Blocker) GetCycle() bool {
 	return false
 }
 
+func (x *GetStatsResponse_Blocker) GetShares() []*GetStatsResponse_Share {
+	if x != nil {
+		return x.Shares
+	}
+	return nil
+}
+
+// Share is the number of a blocker's blocked sessions that are behind one of its locks.
+type GetStatsResponse_Share struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Lock          string                 `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`
+	Blocked       uint32                 `protobuf:"varint,2,opt,name=blocked,proto3" json:"blocked,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetStatsResponse_Share) Reset() {
+	*x = GetStatsResponse_Share{}
+	mi := &file_lkactor_v1_lock_proto_msgTypes[55]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetStatsResponse_Share) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetStatsResponse_Share) ProtoMessage() {}
+
+func (x *GetStatsResponse_Share) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_lock_proto_msgTypes[55]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetStatsResponse_Share.ProtoReflect.Descriptor instead.
+func (*GetStatsResponse_Share) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_lock_proto_rawDescGZIP(), []int{39, 3}
+}
+
+func (x *GetStatsResponse_Share) GetLock() string {
+	if x != nil {
+		return x.Lock
+	}
+	return ""
+}
+
+func (x *GetStatsResponse_Share) GetBlocked() uint32 {
+	if x != nil {
+		return x.Blocked
+	}
+	return 0
+}
+
 type BatchResponse_Item struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The index in BatchRequest.requests.
@@ -4488,7 +4561,7 @@ type BatchResponse_Item struct {
 
 func (x *BatchResponse_Item) Reset() {
 	*x = BatchResponse_Item{}
-	mi := &file_lkactor_v1_lock_proto_msgTypes[56]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4500,7 +4573,7 @@ func (x *BatchResponse_Item) String() string {
 func (*BatchResponse_Item) ProtoMessage() {}
 
 func (x *BatchResponse_Item) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_lock_proto_msgTypes[56]
+	mi := &file_lkactor_v1_lock_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4535,7 +4608,7 @@ var File_lkactor_v1_lock_proto protoreflect.FileDescriptor
 const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\n" +
 	"\x15lkactor/v1/lock.proto\x12\n" +
-	"lkactor.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x16lkactor/v1/admin.proto\x1a\x16lkactor/v1/types.proto\"\xdc\x01\n" +
+	"lkactor.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16lkactor/v1/admin.proto\x1a\x16lkactor/v1/types.proto\"\xdc\x01\n" +
 	"\x12OpenSessionRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12+\n" +
 	"\x03ttl\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12H\n" +
@@ -4745,7 +4818,7 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\n" +
 	"session_id\x18\x02 \x01(\tR\tsessionId\x12\x1b\n" +
 	"\tpage_size\x18\x03 \x01(\rR\bpageSize\x12!\n" +
-	"\fmax_revision\x18\x04 \x01(\x04R\vmaxRevision\"\xdf\x02\n" +
+	"\fmax_revision\x18\x04 \x01(\x04R\vmaxRevision\"\x91\x03\n" +
 	"\x14ListProblemsResponse\x12/\n" +
 	"\tdeadlocks\x18\x01 \x03(\v2\x11.lkactor.v1.EventR\tdeadlocks\x12-\n" +
 	"\bexpiries\x18\x02 \x03(\v2\x11.lkactor.v1.EventR\bexpiries\x12:\n" +
@@ -4753,7 +4826,8 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\x0frefusing_leases\x18\x04 \x03(\v2\x19.lkactor.v1.RefusingLeaseR\x0erefusingLeases\x123\n" +
 	"\vrevocations\x18\x05 \x03(\v2\x11.lkactor.v1.EventR\vrevocations\x122\n" +
 	"\vfailed_jobs\x18\x06 \x03(\v2\x11.lkactor.v1.EventR\n" +
-	"failedJobs\"\xfa\x01\n" +
+	"failedJobs\x120\n" +
+	"\x05since\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\xfa\x01\n" +
 	"\rRefusingLease\x12\x12\n" +
 	"\x04lock\x18\x01 \x01(\tR\x04lock\x121\n" +
 	"\asession\x18\x02 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\x12\x14\n" +
@@ -4762,7 +4836,8 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\bheld_for\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\aheldFor\x12:\n" +
 	"\vrefused_ago\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\n" +
 	"refusedAgo\"\x11\n" +
-	"\x0fGetStatsRequest\"\xf1\t\n" +
+	"\x0fGetStatsRequest\"\xe4\n" +
+	"\n" +
 	"\x10GetStatsResponse\x12;\n" +
 	"\x06totals\x18\x01 \x01(\v2#.lkactor.v1.GetStatsResponse.TotalsR\x06totals\x12=\n" +
 	"\asamples\x18\x02 \x03(\v2#.lkactor.v1.GetStatsResponse.SampleR\asamples\x12>\n" +
@@ -4782,7 +4857,7 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	"\x06Sample\x12\x16\n" +
 	"\x06grants\x18\x01 \x01(\rR\x06grants\x126\n" +
 	"\tmean_wait\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\bmeanWait\x124\n" +
-	"\bmax_wait\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\amaxWait\x1a\x9c\x04\n" +
+	"\bmax_wait\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\amaxWait\x1a\xd8\x04\n" +
 	"\aBlocker\x12*\n" +
 	"\x06holder\x18\x01 \x01(\v2\x12.lkactor.v1.HolderR\x06holder\x12%\n" +
 	"\x0edirect_waiters\x18\x02 \x01(\rR\rdirectWaiters\x12<\n" +
@@ -4799,8 +4874,12 @@ const file_lkactor_v1_lock_proto_rawDesc = "" +
 	" \x01(\rR\vholderCount\x12\x18\n" +
 	"\ablocked\x18\v \x01(\rR\ablocked\x12\x17\n" +
 	"\x04size\x18\f \x01(\rH\x00R\x04size\x88\x01\x01\x12\x14\n" +
-	"\x05cycle\x18\r \x01(\bR\x05cycleB\a\n" +
-	"\x05_sizeJ\x04\b\x04\x10\x05R\bblockers\"\x10\n" +
+	"\x05cycle\x18\r \x01(\bR\x05cycle\x12:\n" +
+	"\x06shares\x18\x0e \x03(\v2\".lkactor.v1.GetStatsResponse.ShareR\x06sharesB\a\n" +
+	"\x05_size\x1a5\n" +
+	"\x05Share\x12\x12\n" +
+	"\x04lock\x18\x01 \x01(\tR\x04lock\x12\x18\n" +
+	"\ablocked\x18\x02 \x01(\rR\ablockedJ\x04\b\x04\x10\x05R\bblockers\"\x10\n" +
 	"\x0eGetUserRequest\"\xd1\x01\n" +
 	"\x0fGetUserResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12<\n" +
@@ -4925,7 +5004,7 @@ func file_lkactor_v1_lock_proto_rawDescGZIP() []byte {
 }
 
 var file_lkactor_v1_lock_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_lkactor_v1_lock_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
+var file_lkactor_v1_lock_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
 var file_lkactor_v1_lock_proto_goTypes = []any{
 	(ListSessionsRequest_State)(0),     // 0: lkactor.v1.ListSessionsRequest.State
 	(*OpenSessionRequest)(nil),         // 1: lkactor.v1.OpenSessionRequest
@@ -4983,194 +5062,198 @@ var file_lkactor_v1_lock_proto_goTypes = []any{
 	(*GetStatsResponse_Totals)(nil),    // 53: lkactor.v1.GetStatsResponse.Totals
 	(*GetStatsResponse_Sample)(nil),    // 54: lkactor.v1.GetStatsResponse.Sample
 	(*GetStatsResponse_Blocker)(nil),   // 55: lkactor.v1.GetStatsResponse.Blocker
-	nil,                                // 56: lkactor.v1.GetUserResponse.RolesEntry
-	(*BatchResponse_Item)(nil),         // 57: lkactor.v1.BatchResponse.Item
-	(*durationpb.Duration)(nil),        // 58: google.protobuf.Duration
-	(*Lease)(nil),                      // 59: lkactor.v1.Lease
-	(AcquireStatus)(0),                 // 60: lkactor.v1.AcquireStatus
-	(*Outcome)(nil),                    // 61: lkactor.v1.Outcome
-	(Mode)(0),                          // 62: lkactor.v1.Mode
-	(*Holder)(nil),                     // 63: lkactor.v1.Holder
-	(*MinHold)(nil),                    // 64: lkactor.v1.MinHold
-	(*WaitEdge)(nil),                   // 65: lkactor.v1.WaitEdge
-	(*Lock)(nil),                       // 66: lkactor.v1.Lock
-	(*Interval)(nil),                   // 67: lkactor.v1.Interval
-	(*Session)(nil),                    // 68: lkactor.v1.Session
-	(*Event)(nil),                      // 69: lkactor.v1.Event
-	(*SessionInfo)(nil),                // 70: lkactor.v1.SessionInfo
-	(*RevokeRequest)(nil),              // 71: lkactor.v1.RevokeRequest
-	(*RevokeSessionRequest)(nil),       // 72: lkactor.v1.RevokeSessionRequest
-	(*ResizeRequest)(nil),              // 73: lkactor.v1.ResizeRequest
-	(*Error)(nil),                      // 74: lkactor.v1.Error
-	(*RevokeResponse)(nil),             // 75: lkactor.v1.RevokeResponse
-	(*RevokeSessionResponse)(nil),      // 76: lkactor.v1.RevokeSessionResponse
-	(*ResizeResponse)(nil),             // 77: lkactor.v1.ResizeResponse
-	(*Waiter)(nil),                     // 78: lkactor.v1.Waiter
+	(*GetStatsResponse_Share)(nil),     // 56: lkactor.v1.GetStatsResponse.Share
+	nil,                                // 57: lkactor.v1.GetUserResponse.RolesEntry
+	(*BatchResponse_Item)(nil),         // 58: lkactor.v1.BatchResponse.Item
+	(*durationpb.Duration)(nil),        // 59: google.protobuf.Duration
+	(*Lease)(nil),                      // 60: lkactor.v1.Lease
+	(AcquireStatus)(0),                 // 61: lkactor.v1.AcquireStatus
+	(*Outcome)(nil),                    // 62: lkactor.v1.Outcome
+	(Mode)(0),                          // 63: lkactor.v1.Mode
+	(*Holder)(nil),                     // 64: lkactor.v1.Holder
+	(*MinHold)(nil),                    // 65: lkactor.v1.MinHold
+	(*WaitEdge)(nil),                   // 66: lkactor.v1.WaitEdge
+	(*Lock)(nil),                       // 67: lkactor.v1.Lock
+	(*Interval)(nil),                   // 68: lkactor.v1.Interval
+	(*Session)(nil),                    // 69: lkactor.v1.Session
+	(*Event)(nil),                      // 70: lkactor.v1.Event
+	(*timestamppb.Timestamp)(nil),      // 71: google.protobuf.Timestamp
+	(*SessionInfo)(nil),                // 72: lkactor.v1.SessionInfo
+	(*RevokeRequest)(nil),              // 73: lkactor.v1.RevokeRequest
+	(*RevokeSessionRequest)(nil),       // 74: lkactor.v1.RevokeSessionRequest
+	(*ResizeRequest)(nil),              // 75: lkactor.v1.ResizeRequest
+	(*Error)(nil),                      // 76: lkactor.v1.Error
+	(*RevokeResponse)(nil),             // 77: lkactor.v1.RevokeResponse
+	(*RevokeSessionResponse)(nil),      // 78: lkactor.v1.RevokeSessionResponse
+	(*ResizeResponse)(nil),             // 79: lkactor.v1.ResizeResponse
+	(*Waiter)(nil),                     // 80: lkactor.v1.Waiter
 }
 var file_lkactor_v1_lock_proto_depIdxs = []int32{
-	58,  // 0: lkactor.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
+	59,  // 0: lkactor.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
 	49,  // 1: lkactor.v1.OpenSessionRequest.metadata:type_name -> lkactor.v1.OpenSessionRequest.MetadataEntry
-	58,  // 2: lkactor.v1.KeepAliveRequest.ttl:type_name -> google.protobuf.Duration
-	59,  // 3: lkactor.v1.KeepAliveResponse.leases:type_name -> lkactor.v1.Lease
-	60,  // 4: lkactor.v1.KeepAliveResponse.last_status:type_name -> lkactor.v1.AcquireStatus
-	61,  // 5: lkactor.v1.CloseSessionRequest.outcome:type_name -> lkactor.v1.Outcome
-	59,  // 6: lkactor.v1.CloseSessionResponse.leases:type_name -> lkactor.v1.Lease
-	62,  // 7: lkactor.v1.AcquireRequest.mode:type_name -> lkactor.v1.Mode
-	58,  // 8: lkactor.v1.AcquireRequest.ttl:type_name -> google.protobuf.Duration
-	58,  // 9: lkactor.v1.AcquireRequest.min_hold:type_name -> google.protobuf.Duration
-	58,  // 10: lkactor.v1.AcquireRequest.poll_timeout:type_name -> google.protobuf.Duration
+	59,  // 2: lkactor.v1.KeepAliveRequest.ttl:type_name -> google.protobuf.Duration
+	60,  // 3: lkactor.v1.KeepAliveResponse.leases:type_name -> lkactor.v1.Lease
+	61,  // 4: lkactor.v1.KeepAliveResponse.last_status:type_name -> lkactor.v1.AcquireStatus
+	62,  // 5: lkactor.v1.CloseSessionRequest.outcome:type_name -> lkactor.v1.Outcome
+	60,  // 6: lkactor.v1.CloseSessionResponse.leases:type_name -> lkactor.v1.Lease
+	63,  // 7: lkactor.v1.AcquireRequest.mode:type_name -> lkactor.v1.Mode
+	59,  // 8: lkactor.v1.AcquireRequest.ttl:type_name -> google.protobuf.Duration
+	59,  // 9: lkactor.v1.AcquireRequest.min_hold:type_name -> google.protobuf.Duration
+	59,  // 10: lkactor.v1.AcquireRequest.poll_timeout:type_name -> google.protobuf.Duration
 	8,   // 11: lkactor.v1.AcquireRequest.locks:type_name -> lkactor.v1.Claim
-	62,  // 12: lkactor.v1.Claim.mode:type_name -> lkactor.v1.Mode
-	58,  // 13: lkactor.v1.Claim.ttl:type_name -> google.protobuf.Duration
-	58,  // 14: lkactor.v1.Claim.min_hold:type_name -> google.protobuf.Duration
-	60,  // 15: lkactor.v1.AcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
-	59,  // 16: lkactor.v1.AcquireResponse.lease:type_name -> lkactor.v1.Lease
-	63,  // 17: lkactor.v1.AcquireResponse.holders:type_name -> lkactor.v1.Holder
-	64,  // 18: lkactor.v1.AcquireResponse.min_hold:type_name -> lkactor.v1.MinHold
-	65,  // 19: lkactor.v1.AcquireResponse.cycle:type_name -> lkactor.v1.WaitEdge
-	59,  // 20: lkactor.v1.AcquireResponse.leases:type_name -> lkactor.v1.Lease
-	60,  // 21: lkactor.v1.CancelAcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
-	58,  // 22: lkactor.v1.RenewRequest.ttl:type_name -> google.protobuf.Duration
-	59,  // 23: lkactor.v1.RenewResponse.lease:type_name -> lkactor.v1.Lease
-	66,  // 24: lkactor.v1.GetLockResponse.lock:type_name -> lkactor.v1.Lock
-	67,  // 25: lkactor.v1.GetLockResponse.timeline:type_name -> lkactor.v1.Interval
-	68,  // 26: lkactor.v1.GetSessionResponse.session:type_name -> lkactor.v1.Session
-	66,  // 27: lkactor.v1.GetSessionResponse.contended:type_name -> lkactor.v1.Lock
+	63,  // 12: lkactor.v1.Claim.mode:type_name -> lkactor.v1.Mode
+	59,  // 13: lkactor.v1.Claim.ttl:type_name -> google.protobuf.Duration
+	59,  // 14: lkactor.v1.Claim.min_hold:type_name -> google.protobuf.Duration
+	61,  // 15: lkactor.v1.AcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
+	60,  // 16: lkactor.v1.AcquireResponse.lease:type_name -> lkactor.v1.Lease
+	64,  // 17: lkactor.v1.AcquireResponse.holders:type_name -> lkactor.v1.Holder
+	65,  // 18: lkactor.v1.AcquireResponse.min_hold:type_name -> lkactor.v1.MinHold
+	66,  // 19: lkactor.v1.AcquireResponse.cycle:type_name -> lkactor.v1.WaitEdge
+	60,  // 20: lkactor.v1.AcquireResponse.leases:type_name -> lkactor.v1.Lease
+	61,  // 21: lkactor.v1.CancelAcquireResponse.status:type_name -> lkactor.v1.AcquireStatus
+	59,  // 22: lkactor.v1.RenewRequest.ttl:type_name -> google.protobuf.Duration
+	60,  // 23: lkactor.v1.RenewResponse.lease:type_name -> lkactor.v1.Lease
+	67,  // 24: lkactor.v1.GetLockResponse.lock:type_name -> lkactor.v1.Lock
+	68,  // 25: lkactor.v1.GetLockResponse.timeline:type_name -> lkactor.v1.Interval
+	69,  // 26: lkactor.v1.GetSessionResponse.session:type_name -> lkactor.v1.Session
+	67,  // 27: lkactor.v1.GetSessionResponse.contended:type_name -> lkactor.v1.Lock
 	50,  // 28: lkactor.v1.GetSessionResponse.blocked:type_name -> lkactor.v1.GetSessionResponse.Blocked
-	66,  // 29: lkactor.v1.ListLocksResponse.locks:type_name -> lkactor.v1.Lock
+	67,  // 29: lkactor.v1.ListLocksResponse.locks:type_name -> lkactor.v1.Lock
 	0,   // 30: lkactor.v1.ListSessionsRequest.state:type_name -> lkactor.v1.ListSessionsRequest.State
-	68,  // 31: lkactor.v1.ListSessionsResponse.sessions:type_name -> lkactor.v1.Session
+	69,  // 31: lkactor.v1.ListSessionsResponse.sessions:type_name -> lkactor.v1.Session
 	51,  // 32: lkactor.v1.GetWaitChainResponse.links:type_name -> lkactor.v1.GetWaitChainResponse.Link
 	52,  // 33: lkactor.v1.GetWaitChainResponse.roots:type_name -> lkactor.v1.GetWaitChainResponse.Root
-	58,  // 34: lkactor.v1.ListEventsRequest.poll_timeout:type_name -> google.protobuf.Duration
-	69,  // 35: lkactor.v1.ListEventsResponse.events:type_name -> lkactor.v1.Event
-	69,  // 36: lkactor.v1.ListProblemsResponse.deadlocks:type_name -> lkactor.v1.Event
-	69,  // 37: lkactor.v1.ListProblemsResponse.expiries:type_name -> lkactor.v1.Event
-	69,  // 38: lkactor.v1.ListProblemsResponse.rejected_writes:type_name -> lkactor.v1.Event
+	59,  // 34: lkactor.v1.ListEventsRequest.poll_timeout:type_name -> google.protobuf.Duration
+	70,  // 35: lkactor.v1.ListEventsResponse.events:type_name -> lkactor.v1.Event
+	70,  // 36: lkactor.v1.ListProblemsResponse.deadlocks:type_name -> lkactor.v1.Event
+	70,  // 37: lkactor.v1.ListProblemsResponse.expiries:type_name -> lkactor.v1.Event
+	70,  // 38: lkactor.v1.ListProblemsResponse.rejected_writes:type_name -> lkactor.v1.Event
 	38,  // 39: lkactor.v1.ListProblemsResponse.refusing_leases:type_name -> lkactor.v1.RefusingLease
-	69,  // 40: lkactor.v1.ListProblemsResponse.revocations:type_name -> lkactor.v1.Event
-	69,  // 41: lkactor.v1.ListProblemsResponse.failed_jobs:type_name -> lkactor.v1.Event
-	70,  // 42: lkactor.v1.RefusingLease.session:type_name -> lkactor.v1.SessionInfo
-	58,  // 43: lkactor.v1.RefusingLease.held_for:type_name -> google.protobuf.Duration
-	58,  // 44: lkactor.v1.RefusingLease.refused_ago:type_name -> google.protobuf.Duration
-	53,  // 45: lkactor.v1.GetStatsResponse.totals:type_name -> lkactor.v1.GetStatsResponse.Totals
-	54,  // 46: lkactor.v1.GetStatsResponse.samples:type_name -> lkactor.v1.GetStatsResponse.Sample
-	58,  // 47: lkactor.v1.GetStatsResponse.sample_period:type_name -> google.protobuf.Duration
-	55,  // 48: lkactor.v1.GetStatsResponse.roots:type_name -> lkactor.v1.GetStatsResponse.Blocker
-	56,  // 49: lkactor.v1.GetUserResponse.roles:type_name -> lkactor.v1.GetUserResponse.RolesEntry
-	58,  // 50: lkactor.v1.GetUserResponse.max_ttl:type_name -> google.protobuf.Duration
-	69,  // 51: lkactor.v1.WatchResponse.events:type_name -> lkactor.v1.Event
-	47,  // 52: lkactor.v1.BatchRequest.requests:type_name -> lkactor.v1.Request
-	57,  // 53: lkactor.v1.BatchResponse.items:type_name -> lkactor.v1.BatchResponse.Item
-	1,   // 54: lkactor.v1.Request.open_session:type_name -> lkactor.v1.OpenSessionRequest
-	3,   // 55: lkactor.v1.Request.keep_alive:type_name -> lkactor.v1.KeepAliveRequest
-	5,   // 56: lkactor.v1.Request.close_session:type_name -> lkactor.v1.CloseSessionRequest
-	7,   // 57: lkactor.v1.Request.acquire:type_name -> lkactor.v1.AcquireRequest
-	10,  // 58: lkactor.v1.Request.cancel_acquire:type_name -> lkactor.v1.CancelAcquireRequest
-	12,  // 59: lkactor.v1.Request.renew:type_name -> lkactor.v1.RenewRequest
-	14,  // 60: lkactor.v1.Request.release:type_name -> lkactor.v1.ReleaseRequest
-	18,  // 61: lkactor.v1.Request.write:type_name -> lkactor.v1.WriteRequest
-	20,  // 62: lkactor.v1.Request.delete:type_name -> lkactor.v1.DeleteRequest
-	71,  // 63: lkactor.v1.Request.revoke:type_name -> lkactor.v1.RevokeRequest
-	72,  // 64: lkactor.v1.Request.revoke_session:type_name -> lkactor.v1.RevokeSessionRequest
-	22,  // 65: lkactor.v1.Request.read:type_name -> lkactor.v1.ReadRequest
-	24,  // 66: lkactor.v1.Request.get_lock:type_name -> lkactor.v1.GetLockRequest
-	26,  // 67: lkactor.v1.Request.get_session:type_name -> lkactor.v1.GetSessionRequest
-	28,  // 68: lkactor.v1.Request.list_locks:type_name -> lkactor.v1.ListLocksRequest
-	30,  // 69: lkactor.v1.Request.list_sessions:type_name -> lkactor.v1.ListSessionsRequest
-	32,  // 70: lkactor.v1.Request.get_wait_chain:type_name -> lkactor.v1.GetWaitChainRequest
-	34,  // 71: lkactor.v1.Request.list_events:type_name -> lkactor.v1.ListEventsRequest
-	36,  // 72: lkactor.v1.Request.list_problems:type_name -> lkactor.v1.ListProblemsRequest
-	39,  // 73: lkactor.v1.Request.get_stats:type_name -> lkactor.v1.GetStatsRequest
-	16,  // 74: lkactor.v1.Request.mark_done:type_name -> lkactor.v1.MarkDoneRequest
-	73,  // 75: lkactor.v1.Request.resize:type_name -> lkactor.v1.ResizeRequest
-	74,  // 76: lkactor.v1.Response.error:type_name -> lkactor.v1.Error
-	2,   // 77: lkactor.v1.Response.open_session:type_name -> lkactor.v1.OpenSessionResponse
-	4,   // 78: lkactor.v1.Response.keep_alive:type_name -> lkactor.v1.KeepAliveResponse
-	6,   // 79: lkactor.v1.Response.close_session:type_name -> lkactor.v1.CloseSessionResponse
-	9,   // 80: lkactor.v1.Response.acquire:type_name -> lkactor.v1.AcquireResponse
-	11,  // 81: lkactor.v1.Response.cancel_acquire:type_name -> lkactor.v1.CancelAcquireResponse
-	13,  // 82: lkactor.v1.Response.renew:type_name -> lkactor.v1.RenewResponse
-	15,  // 83: lkactor.v1.Response.release:type_name -> lkactor.v1.ReleaseResponse
-	19,  // 84: lkactor.v1.Response.write:type_name -> lkactor.v1.WriteResponse
-	21,  // 85: lkactor.v1.Response.delete:type_name -> lkactor.v1.DeleteResponse
-	75,  // 86: lkactor.v1.Response.revoke:type_name -> lkactor.v1.RevokeResponse
-	76,  // 87: lkactor.v1.Response.revoke_session:type_name -> lkactor.v1.RevokeSessionResponse
-	23,  // 88: lkactor.v1.Response.read:type_name -> lkactor.v1.ReadResponse
-	25,  // 89: lkactor.v1.Response.get_lock:type_name -> lkactor.v1.GetLockResponse
-	27,  // 90: lkactor.v1.Response.get_session:type_name -> lkactor.v1.GetSessionResponse
-	29,  // 91: lkactor.v1.Response.list_locks:type_name -> lkactor.v1.ListLocksResponse
-	31,  // 92: lkactor.v1.Response.list_sessions:type_name -> lkactor.v1.ListSessionsResponse
-	33,  // 93: lkactor.v1.Response.get_wait_chain:type_name -> lkactor.v1.GetWaitChainResponse
-	35,  // 94: lkactor.v1.Response.list_events:type_name -> lkactor.v1.ListEventsResponse
-	37,  // 95: lkactor.v1.Response.list_problems:type_name -> lkactor.v1.ListProblemsResponse
-	40,  // 96: lkactor.v1.Response.get_stats:type_name -> lkactor.v1.GetStatsResponse
-	17,  // 97: lkactor.v1.Response.mark_done:type_name -> lkactor.v1.MarkDoneResponse
-	77,  // 98: lkactor.v1.Response.resize:type_name -> lkactor.v1.ResizeResponse
-	78,  // 99: lkactor.v1.GetSessionResponse.Blocked.waiter:type_name -> lkactor.v1.Waiter
-	70,  // 100: lkactor.v1.GetSessionResponse.Blocked.holder:type_name -> lkactor.v1.SessionInfo
-	78,  // 101: lkactor.v1.GetWaitChainResponse.Link.waiter:type_name -> lkactor.v1.Waiter
-	66,  // 102: lkactor.v1.GetWaitChainResponse.Link.lock:type_name -> lkactor.v1.Lock
-	66,  // 103: lkactor.v1.GetWaitChainResponse.Root.lock:type_name -> lkactor.v1.Lock
-	63,  // 104: lkactor.v1.GetWaitChainResponse.Root.holder:type_name -> lkactor.v1.Holder
-	58,  // 105: lkactor.v1.GetStatsResponse.Totals.longest_wait:type_name -> google.protobuf.Duration
-	58,  // 106: lkactor.v1.GetStatsResponse.Sample.mean_wait:type_name -> google.protobuf.Duration
-	58,  // 107: lkactor.v1.GetStatsResponse.Sample.max_wait:type_name -> google.protobuf.Duration
-	63,  // 108: lkactor.v1.GetStatsResponse.Blocker.holder:type_name -> lkactor.v1.Holder
-	58,  // 109: lkactor.v1.GetStatsResponse.Blocker.longest_wait:type_name -> google.protobuf.Duration
-	70,  // 110: lkactor.v1.GetStatsResponse.Blocker.chain_start:type_name -> lkactor.v1.SessionInfo
-	64,  // 111: lkactor.v1.GetStatsResponse.Blocker.min_hold:type_name -> lkactor.v1.MinHold
-	58,  // 112: lkactor.v1.GetStatsResponse.Blocker.longest_wait_behind:type_name -> google.protobuf.Duration
-	48,  // 113: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
-	1,   // 114: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
-	3,   // 115: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
-	5,   // 116: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
-	7,   // 117: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
-	10,  // 118: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
-	12,  // 119: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
-	14,  // 120: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
-	16,  // 121: lkactor.v1.LockService.MarkDone:input_type -> lkactor.v1.MarkDoneRequest
-	18,  // 122: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
-	20,  // 123: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
-	22,  // 124: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
-	24,  // 125: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
-	26,  // 126: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
-	28,  // 127: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
-	30,  // 128: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
-	32,  // 129: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
-	34,  // 130: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
-	36,  // 131: lkactor.v1.LockService.ListProblems:input_type -> lkactor.v1.ListProblemsRequest
-	39,  // 132: lkactor.v1.LockService.GetStats:input_type -> lkactor.v1.GetStatsRequest
-	41,  // 133: lkactor.v1.LockService.GetUser:input_type -> lkactor.v1.GetUserRequest
-	43,  // 134: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
-	45,  // 135: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
-	2,   // 136: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
-	4,   // 137: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
-	6,   // 138: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
-	9,   // 139: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
-	11,  // 140: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
-	13,  // 141: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
-	15,  // 142: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
-	17,  // 143: lkactor.v1.LockService.MarkDone:output_type -> lkactor.v1.MarkDoneResponse
-	19,  // 144: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
-	21,  // 145: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
-	23,  // 146: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
-	25,  // 147: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
-	27,  // 148: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
-	29,  // 149: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
-	31,  // 150: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
-	33,  // 151: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
-	35,  // 152: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
-	37,  // 153: lkactor.v1.LockService.ListProblems:output_type -> lkactor.v1.ListProblemsResponse
-	40,  // 154: lkactor.v1.LockService.GetStats:output_type -> lkactor.v1.GetStatsResponse
-	42,  // 155: lkactor.v1.LockService.GetUser:output_type -> lkactor.v1.GetUserResponse
-	44,  // 156: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
-	46,  // 157: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
-	136, // [136:158] is the sub-list for method output_type
-	114, // [114:136] is the sub-list for method input_type
-	114, // [114:114] is the sub-list for extension type_name
-	114, // [114:114] is the sub-list for extension extendee
-	0,   // [0:114] is the sub-list for field type_name
+	70,  // 40: lkactor.v1.ListProblemsResponse.revocations:type_name -> lkactor.v1.Event
+	70,  // 41: lkactor.v1.ListProblemsResponse.failed_jobs:type_name -> lkactor.v1.Event
+	71,  // 42: lkactor.v1.ListProblemsResponse.since:type_name -> google.protobuf.Timestamp
+	72,  // 43: lkactor.v1.RefusingLease.session:type_name -> lkactor.v1.SessionInfo
+	59,  // 44: lkactor.v1.RefusingLease.held_for:type_name -> google.protobuf.Duration
+	59,  // 45: lkactor.v1.RefusingLease.refused_ago:type_name -> google.protobuf.Duration
+	53,  // 46: lkactor.v1.GetStatsResponse.totals:type_name -> lkactor.v1.GetStatsResponse.Totals
+	54,  // 47: lkactor.v1.GetStatsResponse.samples:type_name -> lkactor.v1.GetStatsResponse.Sample
+	59,  // 48: lkactor.v1.GetStatsResponse.sample_period:type_name -> google.protobuf.Duration
+	55,  // 49: lkactor.v1.GetStatsResponse.roots:type_name -> lkactor.v1.GetStatsResponse.Blocker
+	57,  // 50: lkactor.v1.GetUserResponse.roles:type_name -> lkactor.v1.GetUserResponse.RolesEntry
+	59,  // 51: lkactor.v1.GetUserResponse.max_ttl:type_name -> google.protobuf.Duration
+	70,  // 52: lkactor.v1.WatchResponse.events:type_name -> lkactor.v1.Event
+	47,  // 53: lkactor.v1.BatchRequest.requests:type_name -> lkactor.v1.Request
+	58,  // 54: lkactor.v1.BatchResponse.items:type_name -> lkactor.v1.BatchResponse.Item
+	1,   // 55: lkactor.v1.Request.open_session:type_name -> lkactor.v1.OpenSessionRequest
+	3,   // 56: lkactor.v1.Request.keep_alive:type_name -> lkactor.v1.KeepAliveRequest
+	5,   // 57: lkactor.v1.Request.close_session:type_name -> lkactor.v1.CloseSessionRequest
+	7,   // 58: lkactor.v1.Request.acquire:type_name -> lkactor.v1.AcquireRequest
+	10,  // 59: lkactor.v1.Request.cancel_acquire:type_name -> lkactor.v1.CancelAcquireRequest
+	12,  // 60: lkactor.v1.Request.renew:type_name -> lkactor.v1.RenewRequest
+	14,  // 61: lkactor.v1.Request.release:type_name -> lkactor.v1.ReleaseRequest
+	18,  // 62: lkactor.v1.Request.write:type_name -> lkactor.v1.WriteRequest
+	20,  // 63: lkactor.v1.Request.delete:type_name -> lkactor.v1.DeleteRequest
+	73,  // 64: lkactor.v1.Request.revoke:type_name -> lkactor.v1.RevokeRequest
+	74,  // 65: lkactor.v1.Request.revoke_session:type_name -> lkactor.v1.RevokeSessionRequest
+	22,  // 66: lkactor.v1.Request.read:type_name -> lkactor.v1.ReadRequest
+	24,  // 67: lkactor.v1.Request.get_lock:type_name -> lkactor.v1.GetLockRequest
+	26,  // 68: lkactor.v1.Request.get_session:type_name -> lkactor.v1.GetSessionRequest
+	28,  // 69: lkactor.v1.Request.list_locks:type_name -> lkactor.v1.ListLocksRequest
+	30,  // 70: lkactor.v1.Request.list_sessions:type_name -> lkactor.v1.ListSessionsRequest
+	32,  // 71: lkactor.v1.Request.get_wait_chain:type_name -> lkactor.v1.GetWaitChainRequest
+	34,  // 72: lkactor.v1.Request.list_events:type_name -> lkactor.v1.ListEventsRequest
+	36,  // 73: lkactor.v1.Request.list_problems:type_name -> lkactor.v1.ListProblemsRequest
+	39,  // 74: lkactor.v1.Request.get_stats:type_name -> lkactor.v1.GetStatsRequest
+	16,  // 75: lkactor.v1.Request.mark_done:type_name -> lkactor.v1.MarkDoneRequest
+	75,  // 76: lkactor.v1.Request.resize:type_name -> lkactor.v1.ResizeRequest
+	76,  // 77: lkactor.v1.Response.error:type_name -> lkactor.v1.Error
+	2,   // 78: lkactor.v1.Response.open_session:type_name -> lkactor.v1.OpenSessionResponse
+	4,   // 79: lkactor.v1.Response.keep_alive:type_name -> lkactor.v1.KeepAliveResponse
+	6,   // 80: lkactor.v1.Response.close_session:type_name -> lkactor.v1.CloseSessionResponse
+	9,   // 81: lkactor.v1.Response.acquire:type_name -> lkactor.v1.AcquireResponse
+	11,  // 82: lkactor.v1.Response.cancel_acquire:type_name -> lkactor.v1.CancelAcquireResponse
+	13,  // 83: lkactor.v1.Response.renew:type_name -> lkactor.v1.RenewResponse
+	15,  // 84: lkactor.v1.Response.release:type_name -> lkactor.v1.ReleaseResponse
+	19,  // 85: lkactor.v1.Response.write:type_name -> lkactor.v1.WriteResponse
+	21,  // 86: lkactor.v1.Response.delete:type_name -> lkactor.v1.DeleteResponse
+	77,  // 87: lkactor.v1.Response.revoke:type_name -> lkactor.v1.RevokeResponse
+	78,  // 88: lkactor.v1.Response.revoke_session:type_name -> lkactor.v1.RevokeSessionResponse
+	23,  // 89: lkactor.v1.Response.read:type_name -> lkactor.v1.ReadResponse
+	25,  // 90: lkactor.v1.Response.get_lock:type_name -> lkactor.v1.GetLockResponse
+	27,  // 91: lkactor.v1.Response.get_session:type_name -> lkactor.v1.GetSessionResponse
+	29,  // 92: lkactor.v1.Response.list_locks:type_name -> lkactor.v1.ListLocksResponse
+	31,  // 93: lkactor.v1.Response.list_sessions:type_name -> lkactor.v1.ListSessionsResponse
+	33,  // 94: lkactor.v1.Response.get_wait_chain:type_name -> lkactor.v1.GetWaitChainResponse
+	35,  // 95: lkactor.v1.Response.list_events:type_name -> lkactor.v1.ListEventsResponse
+	37,  // 96: lkactor.v1.Response.list_problems:type_name -> lkactor.v1.ListProblemsResponse
+	40,  // 97: lkactor.v1.Response.get_stats:type_name -> lkactor.v1.GetStatsResponse
+	17,  // 98: lkactor.v1.Response.mark_done:type_name -> lkactor.v1.MarkDoneResponse
+	79,  // 99: lkactor.v1.Response.resize:type_name -> lkactor.v1.ResizeResponse
+	80,  // 100: lkactor.v1.GetSessionResponse.Blocked.waiter:type_name -> lkactor.v1.Waiter
+	72,  // 101: lkactor.v1.GetSessionResponse.Blocked.holder:type_name -> lkactor.v1.SessionInfo
+	80,  // 102: lkactor.v1.GetWaitChainResponse.Link.waiter:type_name -> lkactor.v1.Waiter
+	67,  // 103: lkactor.v1.GetWaitChainResponse.Link.lock:type_name -> lkactor.v1.Lock
+	67,  // 104: lkactor.v1.GetWaitChainResponse.Root.lock:type_name -> lkactor.v1.Lock
+	64,  // 105: lkactor.v1.GetWaitChainResponse.Root.holder:type_name -> lkactor.v1.Holder
+	59,  // 106: lkactor.v1.GetStatsResponse.Totals.longest_wait:type_name -> google.protobuf.Duration
+	59,  // 107: lkactor.v1.GetStatsResponse.Sample.mean_wait:type_name -> google.protobuf.Duration
+	59,  // 108: lkactor.v1.GetStatsResponse.Sample.max_wait:type_name -> google.protobuf.Duration
+	64,  // 109: lkactor.v1.GetStatsResponse.Blocker.holder:type_name -> lkactor.v1.Holder
+	59,  // 110: lkactor.v1.GetStatsResponse.Blocker.longest_wait:type_name -> google.protobuf.Duration
+	72,  // 111: lkactor.v1.GetStatsResponse.Blocker.chain_start:type_name -> lkactor.v1.SessionInfo
+	65,  // 112: lkactor.v1.GetStatsResponse.Blocker.min_hold:type_name -> lkactor.v1.MinHold
+	59,  // 113: lkactor.v1.GetStatsResponse.Blocker.longest_wait_behind:type_name -> google.protobuf.Duration
+	56,  // 114: lkactor.v1.GetStatsResponse.Blocker.shares:type_name -> lkactor.v1.GetStatsResponse.Share
+	48,  // 115: lkactor.v1.BatchResponse.Item.response:type_name -> lkactor.v1.Response
+	1,   // 116: lkactor.v1.LockService.OpenSession:input_type -> lkactor.v1.OpenSessionRequest
+	3,   // 117: lkactor.v1.LockService.KeepAlive:input_type -> lkactor.v1.KeepAliveRequest
+	5,   // 118: lkactor.v1.LockService.CloseSession:input_type -> lkactor.v1.CloseSessionRequest
+	7,   // 119: lkactor.v1.LockService.Acquire:input_type -> lkactor.v1.AcquireRequest
+	10,  // 120: lkactor.v1.LockService.CancelAcquire:input_type -> lkactor.v1.CancelAcquireRequest
+	12,  // 121: lkactor.v1.LockService.Renew:input_type -> lkactor.v1.RenewRequest
+	14,  // 122: lkactor.v1.LockService.Release:input_type -> lkactor.v1.ReleaseRequest
+	16,  // 123: lkactor.v1.LockService.MarkDone:input_type -> lkactor.v1.MarkDoneRequest
+	18,  // 124: lkactor.v1.LockService.Write:input_type -> lkactor.v1.WriteRequest
+	20,  // 125: lkactor.v1.LockService.Delete:input_type -> lkactor.v1.DeleteRequest
+	22,  // 126: lkactor.v1.LockService.Read:input_type -> lkactor.v1.ReadRequest
+	24,  // 127: lkactor.v1.LockService.GetLock:input_type -> lkactor.v1.GetLockRequest
+	26,  // 128: lkactor.v1.LockService.GetSession:input_type -> lkactor.v1.GetSessionRequest
+	28,  // 129: lkactor.v1.LockService.ListLocks:input_type -> lkactor.v1.ListLocksRequest
+	30,  // 130: lkactor.v1.LockService.ListSessions:input_type -> lkactor.v1.ListSessionsRequest
+	32,  // 131: lkactor.v1.LockService.GetWaitChain:input_type -> lkactor.v1.GetWaitChainRequest
+	34,  // 132: lkactor.v1.LockService.ListEvents:input_type -> lkactor.v1.ListEventsRequest
+	36,  // 133: lkactor.v1.LockService.ListProblems:input_type -> lkactor.v1.ListProblemsRequest
+	39,  // 134: lkactor.v1.LockService.GetStats:input_type -> lkactor.v1.GetStatsRequest
+	41,  // 135: lkactor.v1.LockService.GetUser:input_type -> lkactor.v1.GetUserRequest
+	43,  // 136: lkactor.v1.LockService.Watch:input_type -> lkactor.v1.WatchRequest
+	45,  // 137: lkactor.v1.LockService.Batch:input_type -> lkactor.v1.BatchRequest
+	2,   // 138: lkactor.v1.LockService.OpenSession:output_type -> lkactor.v1.OpenSessionResponse
+	4,   // 139: lkactor.v1.LockService.KeepAlive:output_type -> lkactor.v1.KeepAliveResponse
+	6,   // 140: lkactor.v1.LockService.CloseSession:output_type -> lkactor.v1.CloseSessionResponse
+	9,   // 141: lkactor.v1.LockService.Acquire:output_type -> lkactor.v1.AcquireResponse
+	11,  // 142: lkactor.v1.LockService.CancelAcquire:output_type -> lkactor.v1.CancelAcquireResponse
+	13,  // 143: lkactor.v1.LockService.Renew:output_type -> lkactor.v1.RenewResponse
+	15,  // 144: lkactor.v1.LockService.Release:output_type -> lkactor.v1.ReleaseResponse
+	17,  // 145: lkactor.v1.LockService.MarkDone:output_type -> lkactor.v1.MarkDoneResponse
+	19,  // 146: lkactor.v1.LockService.Write:output_type -> lkactor.v1.WriteResponse
+	21,  // 147: lkactor.v1.LockService.Delete:output_type -> lkactor.v1.DeleteResponse
+	23,  // 148: lkactor.v1.LockService.Read:output_type -> lkactor.v1.ReadResponse
+	25,  // 149: lkactor.v1.LockService.GetLock:output_type -> lkactor.v1.GetLockResponse
+	27,  // 150: lkactor.v1.LockService.GetSession:output_type -> lkactor.v1.GetSessionResponse
+	29,  // 151: lkactor.v1.LockService.ListLocks:output_type -> lkactor.v1.ListLocksResponse
+	31,  // 152: lkactor.v1.LockService.ListSessions:output_type -> lkactor.v1.ListSessionsResponse
+	33,  // 153: lkactor.v1.LockService.GetWaitChain:output_type -> lkactor.v1.GetWaitChainResponse
+	35,  // 154: lkactor.v1.LockService.ListEvents:output_type -> lkactor.v1.ListEventsResponse
+	37,  // 155: lkactor.v1.LockService.ListProblems:output_type -> lkactor.v1.ListProblemsResponse
+	40,  // 156: lkactor.v1.LockService.GetStats:output_type -> lkactor.v1.GetStatsResponse
+	42,  // 157: lkactor.v1.LockService.GetUser:output_type -> lkactor.v1.GetUserResponse
+	44,  // 158: lkactor.v1.LockService.Watch:output_type -> lkactor.v1.WatchResponse
+	46,  // 159: lkactor.v1.LockService.Batch:output_type -> lkactor.v1.BatchResponse
+	138, // [138:160] is the sub-list for method output_type
+	116, // [116:138] is the sub-list for method input_type
+	116, // [116:116] is the sub-list for extension type_name
+	116, // [116:116] is the sub-list for extension extendee
+	0,   // [0:116] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_lock_proto_init() }
@@ -5240,7 +5323,7 @@ func file_lkactor_v1_lock_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lkactor_v1_lock_proto_rawDesc), len(file_lkactor_v1_lock_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   57,
+			NumMessages:   58,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

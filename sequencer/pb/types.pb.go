@@ -757,9 +757,11 @@ type Session struct {
 	RequestedCount uint32 `protobuf:"varint,7,opt,name=requested_count,json=requestedCount,proto3" json:"requested_count,omitempty"`
 	// Only in GetSession: those locks, as far as the user may see them, in the order in which the
 	// request takes them (N15).
-	Requested     []*RequestedLock `protobuf:"bytes,8,rep,name=requested,proto3" json:"requested,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Requested []*RequestedLock `protobuf:"bytes,8,rep,name=requested,proto3" json:"requested,omitempty"`
+	// Like waiting_for, for the oldest waiting job that is nested in this session (A6).
+	NestedWaitingFor string `protobuf:"bytes,9,opt,name=nested_waiting_for,json=nestedWaitingFor,proto3" json:"nested_waiting_for,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Session) Reset() {
@@ -846,6 +848,13 @@ func (x *Session) GetRequested() []*RequestedLock {
 		return x.Requested
 	}
 	return nil
+}
+
+func (x *Session) GetNestedWaitingFor() string {
+	if x != nil {
+		return x.NestedWaitingFor
+	}
+	return ""
 }
 
 // RequestedLock is one lock of a queued request.
@@ -937,8 +946,11 @@ type Holder struct {
 	// on the other holders (N11).
 	Circular bool `protobuf:"varint,4,opt,name=circular,proto3" json:"circular,omitempty"`
 	// The version and the value of the request, as in AcquireRequest.
-	Latest        int64  `protobuf:"varint,5,opt,name=latest,proto3" json:"latest,omitempty"`
-	Once          string `protobuf:"bytes,6,opt,name=once,proto3" json:"once,omitempty"`
+	Latest int64  `protobuf:"varint,5,opt,name=latest,proto3" json:"latest,omitempty"`
+	Once   string `protobuf:"bytes,6,opt,name=once,proto3" json:"once,omitempty"`
+	// When the lease was granted. Subtracting held_for from the current time would miss the outages
+	// (E5). Only in GetLock with timeline, and in the roots of GetWaitChain.
+	Since         *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=since,proto3" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1015,6 +1027,13 @@ func (x *Holder) GetOnce() string {
 	return ""
 }
 
+func (x *Holder) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
 // Waiter is a queued request.
 type Waiter struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -1030,7 +1049,9 @@ type Waiter struct {
 	Latest int64  `protobuf:"varint,6,opt,name=latest,proto3" json:"latest,omitempty"`
 	Once   string `protobuf:"bytes,7,opt,name=once,proto3" json:"once,omitempty"`
 	// The number of locks in the request's set, or 0 if it names only this one (N15).
-	SetSize       uint32 `protobuf:"varint,8,opt,name=set_size,json=setSize,proto3" json:"set_size,omitempty"`
+	SetSize uint32 `protobuf:"varint,8,opt,name=set_size,json=setSize,proto3" json:"set_size,omitempty"`
+	// When the wait began; see Holder.since. Only in GetLock with timeline.
+	Since         *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=since,proto3" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1119,6 +1140,13 @@ func (x *Waiter) GetSetSize() uint32 {
 		return x.SetSize
 	}
 	return 0
+}
+
+func (x *Waiter) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
 }
 
 // MinHold keeps a lock unavailable after its lease has ended (N10).
@@ -2269,7 +2297,7 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\x03age\x18\x05 \x01(\x03R\x03age\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xeb\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x99\x03\n" +
 	"\aSession\x12+\n" +
 	"\x04info\x18\x01 \x01(\v2\x17.lkactor.v1.SessionInfoR\x04info\x12+\n" +
 	"\x03ttl\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x127\n" +
@@ -2280,7 +2308,8 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\vwaiting_for\x18\x06 \x01(\tR\n" +
 	"waitingFor\x12'\n" +
 	"\x0frequested_count\x18\a \x01(\rR\x0erequestedCount\x127\n" +
-	"\trequested\x18\b \x03(\v2\x19.lkactor.v1.RequestedLockR\trequested\"\x88\x02\n" +
+	"\trequested\x18\b \x03(\v2\x19.lkactor.v1.RequestedLockR\trequested\x12,\n" +
+	"\x12nested_waiting_for\x18\t \x01(\tR\x10nestedWaitingFor\"\x88\x02\n" +
 	"\rRequestedLock\x12\x12\n" +
 	"\x04lock\x18\x01 \x01(\tR\x04lock\x12$\n" +
 	"\x04mode\x18\x02 \x01(\x0e2\x10.lkactor.v1.ModeR\x04mode\x12\x14\n" +
@@ -2295,14 +2324,15 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"STATE_BUSY\x10\x02\x12\x0e\n" +
 	"\n" +
 	"STATE_KEPT\x10\x03B\a\n" +
-	"\x05_size\"\xe2\x01\n" +
+	"\x05_size\"\x94\x02\n" +
 	"\x06Holder\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\x12'\n" +
 	"\x05lease\x18\x02 \x01(\v2\x11.lkactor.v1.LeaseR\x05lease\x124\n" +
 	"\bheld_for\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\aheldFor\x12\x1a\n" +
 	"\bcircular\x18\x04 \x01(\bR\bcircular\x12\x16\n" +
 	"\x06latest\x18\x05 \x01(\x03R\x06latest\x12\x12\n" +
-	"\x04once\x18\x06 \x01(\tR\x04once\"\x94\x02\n" +
+	"\x04once\x18\x06 \x01(\tR\x04once\x120\n" +
+	"\x05since\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\xc6\x02\n" +
 	"\x06Waiter\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\x12$\n" +
 	"\x04mode\x18\x02 \x01(\x0e2\x10.lkactor.v1.ModeR\x04mode\x12\x1a\n" +
@@ -2312,7 +2342,8 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\x05limit\x18\x05 \x01(\rR\x05limit\x12\x16\n" +
 	"\x06latest\x18\x06 \x01(\x03R\x06latest\x12\x12\n" +
 	"\x04once\x18\a \x01(\tR\x04once\x12\x19\n" +
-	"\bset_size\x18\b \x01(\rR\asetSize\"\x8b\x01\n" +
+	"\bset_size\x18\b \x01(\rR\asetSize\x120\n" +
+	"\x05since\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\x8b\x01\n" +
 	"\aMinHold\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x03R\x05token\x127\n" +
 	"\tremaining\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\tremaining\x121\n" +
@@ -2559,53 +2590,55 @@ var file_lkactor_v1_types_proto_depIdxs = []int32{
 	8,  // 10: lkactor.v1.Holder.session:type_name -> lkactor.v1.SessionInfo
 	7,  // 11: lkactor.v1.Holder.lease:type_name -> lkactor.v1.Lease
 	23, // 12: lkactor.v1.Holder.held_for:type_name -> google.protobuf.Duration
-	8,  // 13: lkactor.v1.Waiter.session:type_name -> lkactor.v1.SessionInfo
-	0,  // 14: lkactor.v1.Waiter.mode:type_name -> lkactor.v1.Mode
-	23, // 15: lkactor.v1.Waiter.waited_for:type_name -> google.protobuf.Duration
-	23, // 16: lkactor.v1.MinHold.remaining:type_name -> google.protobuf.Duration
-	8,  // 17: lkactor.v1.MinHold.session:type_name -> lkactor.v1.SessionInfo
-	11, // 18: lkactor.v1.Lock.holders:type_name -> lkactor.v1.Holder
-	12, // 19: lkactor.v1.Lock.waiters:type_name -> lkactor.v1.Waiter
-	13, // 20: lkactor.v1.Lock.min_hold:type_name -> lkactor.v1.MinHold
-	23, // 21: lkactor.v1.Lock.resized_ago:type_name -> google.protobuf.Duration
-	8,  // 22: lkactor.v1.Interval.session:type_name -> lkactor.v1.SessionInfo
-	23, // 23: lkactor.v1.Interval.duration:type_name -> google.protobuf.Duration
-	23, // 24: lkactor.v1.Interval.ended_ago:type_name -> google.protobuf.Duration
-	4,  // 25: lkactor.v1.Interval.cause:type_name -> lkactor.v1.Cause
-	17, // 26: lkactor.v1.Interval.successor:type_name -> lkactor.v1.Successor
-	16, // 27: lkactor.v1.Interval.outcome:type_name -> lkactor.v1.Outcome
-	2,  // 28: lkactor.v1.Outcome.kind:type_name -> lkactor.v1.OutcomeKind
-	8,  // 29: lkactor.v1.Successor.session:type_name -> lkactor.v1.SessionInfo
-	8,  // 30: lkactor.v1.WaitEdge.waiter:type_name -> lkactor.v1.SessionInfo
-	8,  // 31: lkactor.v1.WaitEdge.blocker:type_name -> lkactor.v1.SessionInfo
-	3,  // 32: lkactor.v1.Event.type:type_name -> lkactor.v1.EventType
-	24, // 33: lkactor.v1.Event.time:type_name -> google.protobuf.Timestamp
-	8,  // 34: lkactor.v1.Event.session:type_name -> lkactor.v1.SessionInfo
-	0,  // 35: lkactor.v1.Event.mode:type_name -> lkactor.v1.Mode
-	4,  // 36: lkactor.v1.Event.cause:type_name -> lkactor.v1.Cause
-	18, // 37: lkactor.v1.Event.cycle:type_name -> lkactor.v1.WaitEdge
-	23, // 38: lkactor.v1.Event.outage:type_name -> google.protobuf.Duration
-	17, // 39: lkactor.v1.Event.successor:type_name -> lkactor.v1.Successor
-	19, // 40: lkactor.v1.Event.closed_by:type_name -> lkactor.v1.Event
-	16, // 41: lkactor.v1.Event.outcome:type_name -> lkactor.v1.Outcome
-	24, // 42: lkactor.v1.Event.since:type_name -> google.protobuf.Timestamp
-	24, // 43: lkactor.v1.Event.until:type_name -> google.protobuf.Timestamp
-	20, // 44: lkactor.v1.Event.silence:type_name -> lkactor.v1.Silence
-	21, // 45: lkactor.v1.Event.error:type_name -> lkactor.v1.Error
-	19, // 46: lkactor.v1.Event.blocker:type_name -> lkactor.v1.Event
-	8,  // 47: lkactor.v1.Event.deadlocked:type_name -> lkactor.v1.SessionInfo
-	23, // 48: lkactor.v1.Silence.session_ttl:type_name -> google.protobuf.Duration
-	24, // 49: lkactor.v1.Silence.last_keepalive:type_name -> google.protobuf.Timestamp
-	23, // 50: lkactor.v1.Silence.length:type_name -> google.protobuf.Duration
-	19, // 51: lkactor.v1.Silence.outages:type_name -> lkactor.v1.Event
-	23, // 52: lkactor.v1.Silence.lease_ttl:type_name -> google.protobuf.Duration
-	5,  // 53: lkactor.v1.Error.reason:type_name -> lkactor.v1.Reason
-	23, // 54: lkactor.v1.Error.retry_after:type_name -> google.protobuf.Duration
-	55, // [55:55] is the sub-list for method output_type
-	55, // [55:55] is the sub-list for method input_type
-	55, // [55:55] is the sub-list for extension type_name
-	55, // [55:55] is the sub-list for extension extendee
-	0,  // [0:55] is the sub-list for field type_name
+	24, // 13: lkactor.v1.Holder.since:type_name -> google.protobuf.Timestamp
+	8,  // 14: lkactor.v1.Waiter.session:type_name -> lkactor.v1.SessionInfo
+	0,  // 15: lkactor.v1.Waiter.mode:type_name -> lkactor.v1.Mode
+	23, // 16: lkactor.v1.Waiter.waited_for:type_name -> google.protobuf.Duration
+	24, // 17: lkactor.v1.Waiter.since:type_name -> google.protobuf.Timestamp
+	23, // 18: lkactor.v1.MinHold.remaining:type_name -> google.protobuf.Duration
+	8,  // 19: lkactor.v1.MinHold.session:type_name -> lkactor.v1.SessionInfo
+	11, // 20: lkactor.v1.Lock.holders:type_name -> lkactor.v1.Holder
+	12, // 21: lkactor.v1.Lock.waiters:type_name -> lkactor.v1.Waiter
+	13, // 22: lkactor.v1.Lock.min_hold:type_name -> lkactor.v1.MinHold
+	23, // 23: lkactor.v1.Lock.resized_ago:type_name -> google.protobuf.Duration
+	8,  // 24: lkactor.v1.Interval.session:type_name -> lkactor.v1.SessionInfo
+	23, // 25: lkactor.v1.Interval.duration:type_name -> google.protobuf.Duration
+	23, // 26: lkactor.v1.Interval.ended_ago:type_name -> google.protobuf.Duration
+	4,  // 27: lkactor.v1.Interval.cause:type_name -> lkactor.v1.Cause
+	17, // 28: lkactor.v1.Interval.successor:type_name -> lkactor.v1.Successor
+	16, // 29: lkactor.v1.Interval.outcome:type_name -> lkactor.v1.Outcome
+	2,  // 30: lkactor.v1.Outcome.kind:type_name -> lkactor.v1.OutcomeKind
+	8,  // 31: lkactor.v1.Successor.session:type_name -> lkactor.v1.SessionInfo
+	8,  // 32: lkactor.v1.WaitEdge.waiter:type_name -> lkactor.v1.SessionInfo
+	8,  // 33: lkactor.v1.WaitEdge.blocker:type_name -> lkactor.v1.SessionInfo
+	3,  // 34: lkactor.v1.Event.type:type_name -> lkactor.v1.EventType
+	24, // 35: lkactor.v1.Event.time:type_name -> google.protobuf.Timestamp
+	8,  // 36: lkactor.v1.Event.session:type_name -> lkactor.v1.SessionInfo
+	0,  // 37: lkactor.v1.Event.mode:type_name -> lkactor.v1.Mode
+	4,  // 38: lkactor.v1.Event.cause:type_name -> lkactor.v1.Cause
+	18, // 39: lkactor.v1.Event.cycle:type_name -> lkactor.v1.WaitEdge
+	23, // 40: lkactor.v1.Event.outage:type_name -> google.protobuf.Duration
+	17, // 41: lkactor.v1.Event.successor:type_name -> lkactor.v1.Successor
+	19, // 42: lkactor.v1.Event.closed_by:type_name -> lkactor.v1.Event
+	16, // 43: lkactor.v1.Event.outcome:type_name -> lkactor.v1.Outcome
+	24, // 44: lkactor.v1.Event.since:type_name -> google.protobuf.Timestamp
+	24, // 45: lkactor.v1.Event.until:type_name -> google.protobuf.Timestamp
+	20, // 46: lkactor.v1.Event.silence:type_name -> lkactor.v1.Silence
+	21, // 47: lkactor.v1.Event.error:type_name -> lkactor.v1.Error
+	19, // 48: lkactor.v1.Event.blocker:type_name -> lkactor.v1.Event
+	8,  // 49: lkactor.v1.Event.deadlocked:type_name -> lkactor.v1.SessionInfo
+	23, // 50: lkactor.v1.Silence.session_ttl:type_name -> google.protobuf.Duration
+	24, // 51: lkactor.v1.Silence.last_keepalive:type_name -> google.protobuf.Timestamp
+	23, // 52: lkactor.v1.Silence.length:type_name -> google.protobuf.Duration
+	19, // 53: lkactor.v1.Silence.outages:type_name -> lkactor.v1.Event
+	23, // 54: lkactor.v1.Silence.lease_ttl:type_name -> google.protobuf.Duration
+	5,  // 55: lkactor.v1.Error.reason:type_name -> lkactor.v1.Reason
+	23, // 56: lkactor.v1.Error.retry_after:type_name -> google.protobuf.Duration
+	57, // [57:57] is the sub-list for method output_type
+	57, // [57:57] is the sub-list for method input_type
+	57, // [57:57] is the sub-list for extension type_name
+	57, // [57:57] is the sub-list for extension extendee
+	0,  // [0:57] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_types_proto_init() }

@@ -272,7 +272,7 @@ func (v *view) sessionMatches(req *pb.ListSessionsRequest, c machine.SessionInfo
 }
 
 func (v *view) sessionState(c machine.SessionInfo) pb.ListSessionsRequest_State {
-	if c.Waiting != "" {
+	if c.Waiting != "" || len(v.state.NestedWaiters(c.Client, 1)) > 0 {
 		return pb.ListSessionsRequest_STATE_WAITING
 	}
 	if c.Leases == 0 {

@@ -30,6 +30,9 @@ const maxExtraHolders = wire.MaxPageItems
 // maxOldestRequests is the number of oldest requests with which a survey starts.
 const maxOldestRequests = 256
 
+// maxShares is the number of locks that are listed for one root blocker.
+const maxShares = 3
+
 func (v *view) getStats() *pb.Response {
 	resp := new(pb.GetStatsResponse)
 	s := v.newSurvey()
@@ -392,6 +395,7 @@ func (s *survey) root(h hold) *pb.GetStatsResponse_Blocker {
 		ChainStart:        wire.Session(b.behind.chainStart),
 		Size:              wire.Size(h.queue.lock.Size),
 		Cycle:             h.cycle,
+		Shares:            b.shares(),
 	}
 	if b.client.Client != nil {
 		out.Holder = s.Holder(h.lease)
@@ -400,6 +404,24 @@ func (s *survey) root(h hold) *pb.GetStatsResponse_Blocker {
 		out.WaitingFor = access.Redacted
 	}
 	return out
+}
+
+// shares divides the sessions behind b among its locks, and returns the largest shares. It returns
+// nil if b blocks only one lock.
+func (b *blocker) shares() (shares []*pb.GetStatsResponse_Share) {
+	if len(b.queues) == 1 {
+		return nil
+	}
+	counted := make(map[*queue]bool)
+	for i, q := range b.queues {
+		if n := countWaiters(b.queues[i:i+1], counted); n > 0 {
+			shares = append(shares, &pb.GetStatsResponse_Share{Lock: q.lock.Name, Blocked: uint32(n)})
+		}
+	}
+	slices.SortFunc(shares, func(a, b *pb.GetStatsResponse_Share) int {
+		return cmp.Or(cmp.Compare(b.Blocked, a.Blocked), strings.Compare(a.Lock, b.Lock))
+	})
+	return shares[:min(len(shares), maxShares)]
 }
 
 // countWaiters returns the total length of queues and the queues behind them, apart from those

@@ -218,6 +218,9 @@ func (v *view) session(c machine.SessionInfo, limit int) *pb.Session {
 	if c.Waiting != "" {
 		out.RequestedCount = uint32(len(c.Session.Last.Claims))
 	}
+	for _, nested := range v.state.NestedWaiters(c.Client, 1) {
+		out.NestedWaitingFor = v.waitingFor(nested)
+	}
 	return out
 }
 

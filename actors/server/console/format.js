@@ -67,6 +67,10 @@ export function timeOfDay(value) {
 /** Returns the time of day at which a duration in the current page's data began. */
 export const timeBefore = ({ loadedAt }, value) => timeOfDay(loadedAt - 1000 * seconds(value));
 
+/** Returns the time of day at which a holder got its lease, or a waiter began to wait. */
+export const startTime = (app, { since, heldFor, waitedFor }) =>
+  since ? timeOfDay(since) : timeBefore(app, heldFor ?? waitedFor);
+
 /** Formats a number with thousands separators and at most one decimal. */
 export const number = (n) => n.toLocaleString("en-US", { maximumFractionDigits: 1 });
 

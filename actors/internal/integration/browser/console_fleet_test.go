@@ -31,6 +31,7 @@ const pastLength = time.Hour
 type past struct {
 	commands []*pb.Command
 	outages  []outage
+	frozen   time.Duration // for how long the engine's clock stood still in the first outage
 	replica  *sequencer.Replica
 }
 
@@ -57,7 +58,7 @@ func (p *past) serve(t *testing.T, config server.Config) *consoleServer {
 	slices.SortStableFunc(p.commands, func(a, b *pb.Command) int {
 		return cmp.Compare(a.Time, b.Time)
 	})
-	wall := timestamppb.New(epoch)
+	wall := timestamppb.New(epoch.Add(-p.frozen))
 	start := &pb.Command{Kind: &pb.Command_Tick_{Tick: &pb.Command_Tick{WallTime: wall}}}
 	p.commands = slices.Insert(p.commands, 0, start)
 

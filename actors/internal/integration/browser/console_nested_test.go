@@ -32,6 +32,11 @@ func TestConsoleFollowsNestedJobs(t *testing.T) {
 	p.wantText(rootsCard, "2 jobs", "cycle")
 	p.wantCount(rootsCard+" tbody tr", 2)
 
+	p.visit("#/sessions?state=waiting")
+	p.awaitText("tbody", "outer waiting h staging tables (nested job)")
+	p.visit(sessionPage("outer", "h"))
+	p.awaitText(".heading", "outer waiting")
+
 	p.visit("#/lock?name=staging")
 	p.awaitText(".callout", "vacuum on h has held tables")
 	p.visit(sessionPage("third", "h"))
@@ -47,6 +52,19 @@ func TestConsoleFollowsNestedJobs(t *testing.T) {
 		p.wantText(".graph .root", "CYCLE")
 	}
 	p.screenshot("session-nested-cycle")
+}
+
+func TestConsoleDividesBlockedJobsAmongTheHoldersLocks(t *testing.T) {
+	t.Parallel()
+	history := new(past)
+	history.job(90, "holder", "h", "quiet", "busy")
+	history.job(80, "oldest", "h", "quiet")
+	for i := range 5 {
+		history.job(70, fmt.Sprint("queued-", i), "h", "busy")
+	}
+	p := openConsole(t, history.serve(t, server.Config{}).url, "")
+	p.awaitText(rootsCard, "holder h busy (5) quiet (1)")
+	p.wantText(rootsCard, "6 jobs")
 }
 
 func TestConsoleShowsTheWorstBlockers(t *testing.T) {

@@ -4,7 +4,9 @@ package browser
 
 import (
 	"fmt"
+	"net/http"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
@@ -96,6 +98,53 @@ func TestConsoleLeadsToAllProblemsOfALock(t *testing.T) {
 	p.click(".pager a", "Next")
 	p.awaitText(".problems li:last-child", "run-0 on h failed")
 	p.wantCount(".problems li", 3)
+}
+
+func TestConsoleLeadsAViewerOfOnePrefixToOtherUsersSessions(t *testing.T) {
+	t.Parallel()
+	history := new(past)
+	history.job(90, "slow", "h", "secret").request(90, &pb.AcquireRequest{Lock: "team/L", Ttl: durationpb.New(time.Second)})
+	history.job(80, "holder", "h", "team/L")
+	history.job(70, "waiter", "h", "team/L")
+	p := openConsole(t, history.serve(t, server.Config{Authenticate: byRole}).url, "#/sessions")
+	p.signIn("viewer:team/")
+	p.awaitText("tbody", "waiter waiting")
+	p.wantCount("tbody tr", 2)
+
+	p.visit("#/problems")
+	p.click(".problems a", "slow")
+	p.awaitText("main", "no longer holds or awaits any of your locks")
+	p.wantText(recentProblems, "slow on h lost team/L")
+}
+
+func TestConsoleListsAForcedRevocationOnce(t *testing.T) {
+	t.Parallel()
+	history := new(past)
+	req := &pb.RevokeSessionRequest{SessionId: history.job(9, "stuck", "h", "L").id, Force: true}
+	history.add(5, &pb.Request{Op: &pb.Request_RevokeSession{RevokeSession: req}})
+	p := openConsole(t, history.serve(t, server.Config{}).url, "")
+	p.awaitText(recentProblems, "from stuck on h by force")
+	p.wantCount(".problems li", 1)
+}
+
+func TestConsoleKeepsTheToastClearOfTheOutageBanner(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, nil, server.Config{})
+	front := startProxy(t, s, s)
+	p := openConsole(t, front.url, "#/locks")
+	p.emulate("light", phoneWidth)
+	p.awaitText("main", "No lock is in use")
+	front.status.Store(http.StatusBadGateway)
+	p.refresh()
+	p.awaitText("#banner", "Cannot reach the server")
+	overlap := p.eval(`import("./console/ui/toast.js").then(({ toast }) => {
+		toast("bad", "Revoke failed");
+		const [a, b] = ["#toast p", "#banner p"].map((s) => document.querySelector(s).getBoundingClientRect());
+		return a.bottom > b.top && b.bottom > a.top;
+	})`)
+	if overlap != "false" {
+		t.Error("the toast covers the banner")
+	}
 }
 
 func TestConsoleSaysWhoClearedAMinimumHold(t *testing.T) {

@@ -13,6 +13,24 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+func TestConsoleShowsWhenLeasesAndWaitsBeganBeforeAnOutage(t *testing.T) {
+	t.Parallel()
+	history := &past{outages: []outage{{310, 300}}, frozen: 2 * time.Hour}
+	history.job(700, "holder", "h", "L")
+	history.job(600, "waiter", "h", "L")
+	p := openConsole(t, history.serve(t, server.Config{}).url, "#/lock?name=L")
+	start := history.commands[0].GetTick().WallTime.AsTime()
+	timeOf := func(ago time.Duration) string {
+		return p.eval("new Date(%d).toTimeString().slice(0, 8)", start.Add(pastLength-ago).UnixMilli())
+	}
+	p.awaitText("[data-key=Holders]", "holder")
+	p.wantText("[data-key=Holders]", timeOf(700*time.Second))
+	p.wantText("[data-key=Queue]", timeOf(600*time.Second))
+	p.visit(sessionPage("waiter", "h"))
+	p.awaitText(".callout", "holder")
+	p.wantText(".callout", timeOf(700*time.Second))
+}
+
 func TestConsoleShowsTimesOfDay(t *testing.T) {
 	t.Parallel()
 	history := new(past)

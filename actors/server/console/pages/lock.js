@@ -3,7 +3,7 @@
 
 import { call, ignore, isAdmin } from "../api.js";
 import { h } from "../dom.js";
-import { count, duration, enumText, number, seconds, timeBefore } from "../format.js";
+import { count, duration, enumText, number, seconds, startTime, timeBefore } from "../format.js";
 import { href, required, wholeNumber } from "../route.js";
 import { rootCallout } from "../ui/chain.js";
 import { badge, card, columns, heading, icon, none, note, table, tiles } from "../ui/components.js";
@@ -111,7 +111,7 @@ function holdersCard(app, lock) {
       ...workColumns(holders),
       holders.some(hasSlot) && ["Slot", ({ lease }) => lease.slot ?? none(), "number"],
       ["Token", ({ lease }) => lease.token, "number"],
-      ["Since", ({ heldFor }) => timeBefore(app, heldFor), "number"],
+      ["Since", (holder) => startTime(app, holder), "number"],
       ["Held for", ({ heldFor }) => duration(heldFor), "number"],
       ["Expires in", ({ lease }) => duration(lease.remaining), "number"],
       isAdmin(app.user, lock.name) && ["Action", (holder) => revokeLeaseButton(app, holder), "number action"],
@@ -134,7 +134,7 @@ function queueCard(app, lock) {
       ...workColumns(waiters),
       ["Mode", (waiter) => requestMode(waiter, lock), "fit"],
       waiters.some(isSet) && ["Asked for", ({ setSize }) => count(setSize || 1, "lock"), "number"],
-      ["Since", ({ waitedFor }) => timeBefore(app, waitedFor), "number"],
+      ["Since", (waiter) => startTime(app, waiter), "number"],
       ["Waiting for", ({ waitedFor }) => duration(waitedFor), "number"],
     ]),
     controls,

@@ -125,6 +125,15 @@ const blockerLock = (blocker) => [
   hasSize(blocker) && !isPause(blocker) && [" ", sizeBadge(blocker)],
 ];
 
+// Lists the locks of a blocker that holds up several queues, each with the number of jobs behind it.
+function blockerLocks(blocker) {
+  const { shares, blocked } = blocker;
+  if (!shares.length) return blockerLock(blocker);
+  const items = shares.map((share) => h("li", {}, lockLink(share.lock), muted(` (${number(share.blocked)})`)));
+  const rest = shares.reduce((n, share) => n - share.blocked, blocked);
+  return h("ul", {}, items, rest > 0 && h("li", {}, muted(`other locks (${number(rest)})`)));
+}
+
 const pauseNote = ({ lock }) => note(lockLink(lock), " is paused. ", resumeHint(lock));
 
 const truncationNote = () =>
@@ -156,7 +165,7 @@ function rootsCard({ roots, rootCount, truncated }) {
       table(roots, blockerKey, [
         ["Root blocker", who],
         ["Host", unlessHidden(blockerHost)],
-        ["Holds", unlessHidden(blockerLock)],
+        ["Holds", unlessHidden(blockerLocks)],
         ["Held for", unlessHidden(heldFor), "number"],
         ["Blocks", ({ blocked }) => count(blocked, "job"), "number"],
         ["Longest wait", ({ longestWaitBehind }) => duration(longestWaitBehind), "number"],

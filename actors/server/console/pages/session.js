@@ -26,9 +26,15 @@ export function title(app, data) {
 }
 
 export async function load({ id: sessionId, lock }) {
+  // Another user's session is visible only while it holds or awaits one of this user's locks.
+  let denial;
+  const unlessDenied = (error) => {
+    if (error.code === "permission_denied") denial = error;
+    return ignore("not_found", "permission_denied")(error);
+  };
   const [state, chain, problems] = await Promise.all([
-    call("GetSession", { sessionId, blocked: true }).catch(ignore("not_found")),
-    call("GetWaitChain", { sessionId }).catch(ignore("not_found")),
+    call("GetSession", { sessionId, blocked: true }).catch(unlessDenied),
+    call("GetWaitChain", { sessionId }).catch(unlessDenied),
     loadProblems({ session: sessionId }),
   ]);
   if (state && chain) return { ...state, chain, problems };
@@ -38,7 +44,8 @@ export async function load({ id: sessionId, lock }) {
   const sessions = records.flatMap(({ session, cycle = [] }) => [session, ...cycle.map(({ blocker }) => blocker)]);
   const ended = sessions.find((session) => session?.id === sessionId);
   const outcome = records.find((record) => record.outcome)?.outcome;
-  return { ended, outcome, intervals, problems };
+  if (denial && !ended) throw denial;
+  return { ended, isHidden: Boolean(denial), outcome, intervals, problems };
 }
 
 async function findInTimeline(lock, sessionId) {
@@ -52,9 +59,11 @@ export function view(app, data) {
   const recentProblems = allProblems(problems).length > 0 && problemsCard({ session: app.params.id }, problems);
   const parent = { text: "Sessions", href: href("sessions") };
   if (ended) {
-    const explanation = note("This session is not open. It was closed or has expired.");
+    const explanation = data.isHidden
+      ? note("This session is open, but it no longer holds or awaits any of your locks.")
+      : note("This session is not open. It was closed or has expired.");
     const details = card("Details", null, explanation, facts(sessionFacts(ended)));
-    const status = data.outcome ? outcomeBadge(data.outcome) : badge("neutral", "ended");
+    const status = data.outcome ? outcomeBadge(data.outcome) : badge("neutral", data.isHidden ? "open" : "ended");
     return [
       heading(fullName(ended.name), { parent, status }),
       columns([details, skipsCard(app, app.params.lock, intervals), recentProblems], metadataCard(ended)),
@@ -110,17 +119,20 @@ const sessionFacts = (info) => [
   ["ID", h("code", {}, info.id)],
 ];
 
-const detailsCard = (app, { info, ttl, remaining, leaseCount, waitingFor, requestedCount }) =>
-  card(
+function detailsCard(app, session) {
+  const { info, ttl, remaining, leaseCount } = session;
+  const awaited = awaitedLocks(app.user, session);
+  return card(
     "Details",
     null,
     facts([
-      waitingFor && ["Waiting for", awaitedLocks(app.user, { waitingFor, requestedCount })],
+      awaited && ["Waiting for", awaited],
       ["Leases", number(leaseCount)],
       ["Expires in", `${duration(remaining)} of ${duration(ttl)}`],
       ...sessionFacts(info),
     ]),
   );
+}
 
 function metadataCard({ metadata }) {
   const entries = Object.entries(metadata).map((entry) => entry.map(fullName));

@@ -21,7 +21,8 @@ const states = [
 export const forms = { state: oneOf(states), cursor: /^$|^@?\d{1,18}\// };
 
 export async function load({ prefix, contains, host, state, cursor }) {
-  const request = { prefix, contains, host, cursor, pageSize };
+  // Only a search also lists the sessions of other users on the user's locks. A blank matches all.
+  const request = { prefix, contains: contains || " ", host, cursor, pageSize };
   if (state) request.state = `STATE_${state.toUpperCase()}`;
   const page = await loadPage("ListSessions", "sessions", request);
   return { ...page, filtered: Boolean(prefix || contains || host || state || cursor) };
@@ -31,11 +32,7 @@ export function view(app, { sessions, nextCursor, filtered }) {
   const empty = filtered
     ? noMatches("No matching session is open", nextCursor)
     : firstLock("No session is open", app.user);
-  const { contains, host, state } = app.params;
-  const scope =
-    contains || host || state
-      ? "Your own, and those that hold or await your locks."
-      : "Only your own. Use a filter to find those that hold or await your locks.";
+  const scope = "Your own, and those that hold or await your locks.";
   return [
     heading("Sessions", { status: !seesCluster(app.user) && muted(scope) }),
     h(

@@ -7,7 +7,7 @@
 // (N11).
 
 import { h } from "../dom.js";
-import { count, duration, number, timeBefore } from "../format.js";
+import { count, duration, number, startTime } from "../format.js";
 import { href } from "../route.js";
 import { icon } from "./components.js";
 import { graph, lockNode, sessionNode, textNode } from "./graph.js";
@@ -112,7 +112,7 @@ function describeRoot(app, root) {
   const { session, lease, heldFor } = holder;
   const text = [
     h("strong", {}, sessionOnHost(session)),
-    [" has held ", lockLink(lease.lock), ` for ${duration(heldFor)}, since ${timeBefore(app, heldFor)}.`],
+    [" has held ", lockLink(lease.lock), ` for ${duration(heldFor)}, since ${startTime(app, holder)}.`],
     lease.revoked && ` The lease is revoked, and expires in ${duration(lease.remaining)}.`,
     cycle && " It is itself waiting behind that lock, through a nested job. The service does not break such a cycle.",
   ];

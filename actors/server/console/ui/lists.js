@@ -160,16 +160,19 @@ export function lockTable(locks) {
 }
 
 /** Returns a session's state: waiting, holding or idle. */
-export function sessionState({ waitingFor, leaseCount }) {
-  if (waitingFor) return badge("waiting", "waiting");
+export function sessionState({ waitingFor, nestedWaitingFor, leaseCount }) {
+  if (waitingFor || nestedWaitingFor) return badge("waiting", "waiting");
   return leaseCount ? badge("held", "holding") : badge("neutral", "idle");
 }
 
-/** Returns the lock at which a session is queued, and the number of others that it asked for. */
-export const awaitedLocks = (user, { waitingFor, requestedCount }) => [
-  awaitedLink(user, waitingFor),
-  requestedCount > 1 && muted(` +${number(requestedCount - 1)}`),
-];
+/**
+ * Returns the lock at which a session or its nested job is queued, and the number of others that
+ * the session asked for. It returns false if neither is waiting.
+ */
+export function awaitedLocks(user, { waitingFor, nestedWaitingFor, requestedCount }) {
+  if (!waitingFor) return Boolean(nestedWaitingFor) && [awaitedLink(user, nestedWaitingFor), muted(" (nested job)")];
+  return [awaitedLink(user, waitingFor), requestedCount > 1 && muted(` +${number(requestedCount - 1)}`)];
+}
 
 /** Returns a table of sessions. */
 export function sessionTable(user, sessions) {
@@ -180,7 +183,7 @@ export function sessionTable(user, sessions) {
     ["Host", ({ info }) => host(info)],
     sessions.some(({ info }) => info.user) && ["User", ({ info }) => name(info.user)],
     ["Holds", (session) => (session.leaseCount ? holds(session) : none())],
-    ["Waiting for", (session) => (session.waitingFor ? awaitedLocks(user, session) : none())],
+    ["Waiting for", (session) => awaitedLocks(user, session) || none()],
     ["Metadata", ({ info }) => metadata(info), "optional"],
     ["Expires in", ({ remaining }) => duration(remaining), "number"],
   ]);

@@ -87,7 +87,7 @@ func waitingForCell(s *pb.Session) string {
 // sessionState returns the value of --state that selects s.
 func sessionState(s *pb.Session) string {
 	switch {
-	case s.WaitingFor != "":
+	case s.WaitingFor != "" || s.NestedWaitingFor != "":
 		return "waiting"
 	case s.LeaseCount > 0:
 		return "holding"
