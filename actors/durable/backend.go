@@ -10,6 +10,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/durable/internal/node"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/sequencer/history"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -146,12 +147,13 @@ func (j backend) ReceivedSnapshots() uint64 {
 // ReadHistory sends the recorded events that match req and that the user may see. All calls
 // together use at most half a core, so that running jobs are not affected.
 func (j backend) ReadHistory(
-	ctx context.Context, req *pb.ReadHistoryRequest, user *access.User, send func(*pb.ReadHistoryResponse) error,
+	ctx context.Context, req *pb.ReadHistoryRequest, user *access.User,
+	visit func(*history.Brief), send func(*pb.ReadHistoryResponse) error,
 ) (err error) {
 	defer wrap(&err, "read history")
 	p := j.running.Load()
 	if p == nil {
 		return errNotStarted()
 	}
-	return p.search.Read(ctx, req, user, send)
+	return p.search.Read(ctx, req, user, visit, send)
 }

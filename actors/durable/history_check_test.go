@@ -381,7 +381,7 @@ func (m *testMember) stopAndCheckHistory(wantGaps int) []*segment {
 func (m *testMember) search(user *access.User, req *pb.ReadHistoryRequest) *pb.ReadHistoryResponse {
 	m.t.Helper()
 	all := new(pb.ReadHistoryResponse)
-	must(m.t, m.ReadHistory(m.t.Context(), req, user, func(page *pb.ReadHistoryResponse) error {
+	must(m.t, m.ReadHistory(m.t.Context(), req, user, nil, func(page *pb.ReadHistoryResponse) error {
 		all.First = nil // proto.Merge would mix two times
 		all.Last = nil
 		all.Position = nil

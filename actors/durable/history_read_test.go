@@ -223,7 +223,7 @@ func TestCanceledSearchStops(t *testing.T) {
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		pages := 0
-		err := m.ReadHistory(ctx, new(pb.ReadHistoryRequest), access.Local(), func(*pb.ReadHistoryResponse) error {
+		err := m.ReadHistory(ctx, new(pb.ReadHistoryRequest), access.Local(), nil, func(*pb.ReadHistoryResponse) error {
 			pages++
 			cancel()
 			return nil

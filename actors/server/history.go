@@ -28,17 +28,25 @@ func (s *Server) readHistory(ctx context.Context, req *pb.ReadHistoryRequest, se
 	defer end()
 
 	user := x.User
-	err := s.member.ReadHistory(ctx, req, user, func(page *pb.ReadHistoryResponse) error {
-		if err := x.extend(); err != nil {
+	err := s.member.ReadHistory(ctx, req, user, nil, func(page *pb.ReadHistoryResponse) error {
+		if err := x.extendAs(user); err != nil {
 			return err
-		}
-		if x.User.Name != user.Name || !maps.Equal(x.User.Roles, user.Roles) {
-			return pb.Errorf(pb.Reason_REASON_PERMISSION_DENIED, "the user's roles have changed; repeat the call")
 		}
 		shortenLocks(page, req.Lock, maxEventLocksBytes)
 		return send(page, false)
 	})
 	return journalError(err)
+}
+
+// extendAs is like extend, but fails unless the caller still has the roles of user.
+func (x *exchange) extendAs(user *access.User) *pb.Error {
+	if err := x.extend(); err != nil {
+		return err
+	}
+	if x.User.Name != user.Name || !maps.Equal(x.User.Roles, user.Roles) {
+		return pb.Errorf(pb.Reason_REASON_PERMISSION_DENIED, "the user's roles have changed; repeat the call")
+	}
+	return nil
 }
 
 // maxEventLocksBytes keeps a response below the 64 MiB that a client accepts.

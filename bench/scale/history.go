@@ -15,14 +15,16 @@ import (
 )
 
 // longHistory generates the history files of two simulated fleets, one of idle jobs and one of
-// short jobs. It measures their size, and the time that "lkactor explain" takes to search them.
+// short jobs. It measures their size, and the time that "lkactor explain" and "lkactor jobs" take
+// to search them.
 func longHistory(ctx context.Context, binary string, length time.Duration) (*report.Result, error) {
 	r := &report.Result{
 		Name: "history",
-		Setup: fmt.Sprintf("%d jobs run at any time, for %.0f hours. The times are the CPU seconds of `explain DIR`.",
+		Setup: fmt.Sprintf("%d jobs run at any time, for %.0f hours. The times are the CPU seconds of `explain DIR` "+
+			"and `jobs DIR`.",
 			fleetSize, length.Hours()),
 		Columns: []string{
-			"Jobs", "Started", "MB", "`--at`", "`--at --lock`", "`--lock`", "`--session`", "`--problems`",
+			"Jobs", "Started", "MB", "`--at`", "`--at --lock`", "`--lock`", "`--session`", "`--problems`", "`jobs`",
 		},
 	}
 	for _, short := range []bool{false, true} {
@@ -57,13 +59,14 @@ func measureHistory(ctx context.Context, binary string, short bool, length time.
 		args []string
 		want string // in the answer
 	}{
-		{[]string{"--at", at}, "held by"},
-		{[]string{"--at", at, "--lock", lockName(slot)}, lockName(slot)},
-		{[]string{"--lock", lockName(slot)}, "granted to"},
-		{[]string{"--session", jobName(slot)}, "granted to"},
-		{[]string{"--problems"}, problems},
+		{[]string{"explain", "--at", at}, "held by"},
+		{[]string{"explain", "--at", at, "--lock", lockName(slot)}, lockName(slot)},
+		{[]string{"explain", "--lock", lockName(slot)}, "granted to"},
+		{[]string{"explain", "--session", jobName(slot)}, "granted to"},
+		{[]string{"explain", "--problems"}, problems},
+		{[]string{"jobs"}, fmt.Sprint(started, " runs since")},
 	} {
-		cmd := exec.CommandContext(ctx, binary, append([]string{"explain", dir}, question.args...)...)
+		cmd := exec.CommandContext(ctx, binary, append(question.args, dir)...)
 		answer, err := cmd.CombinedOutput()
 		if err != nil || !bytes.Contains(answer, []byte(question.want)) || bytes.Contains(answer, []byte("gap")) {
 			return nil, fmt.Errorf("wrong answer to %v: %v\n%.2000s", question.args, err, answer)

@@ -111,12 +111,7 @@ func (t *Table) entries(now time.Time, abandoned bool) []*entry {
 
 	byLock := holders(open)
 	for _, e := range entries {
-		if e.refusals > 0 {
-			e.obstacle, e.stuck = t.obstacle(&e.last, byLock, now)
-		}
-		if i := slices.IndexFunc(e.open, func(r *Run) bool { return r.request == queued && e.isOwn(r) }); i >= 0 && !e.stuck {
-			e.obstacle, e.stuck = t.obstacle(e.open[i], byLock, now)
-		}
+		t.findObstacle(e, byLock, now)
 		e.judge(abandoned)
 	}
 	slices.SortFunc(entries, func(a, b *entry) int {
@@ -230,7 +225,7 @@ func (e *entry) text(s *pb.JobSummary, abandoned bool) string {
 	if len(open) > 0 {
 		parts = append(parts, strings.Join(open, ", "))
 	}
-	if e.stuck || e.obstacle != "" && e.refusals > 0 {
+	if e.obstacle != "" {
 		parts = append(parts, e.obstacle)
 	}
 	if s.Tasks != nil {

@@ -41,6 +41,26 @@ func holders(open []*Run) map[string]holder {
 	return byLock
 }
 
+// findObstacle notes what has refused the job's latest run, or a run that hangs ahead of one.
+func (t *Table) findObstacle(e *entry, byLock map[string]holder, now time.Time) {
+	if e.refusals > 0 {
+		e.obstacle, e.stuck = t.obstacle(&e.last, byLock, now)
+	}
+	for _, r := range e.open {
+		switch {
+		case e.stuck:
+			return
+		case r.refusing != nil:
+			e.obstacle, e.stuck = r.refusal()
+		case r.request == queued && e.isOwn(r):
+			if text, hangs := t.obstacle(r, byLock, now); hangs {
+				e.obstacle = text
+				e.stuck = true
+			}
+		}
+	}
+}
+
 // obstacle describes the run that r is waiting for or was refused by, if it still has the lock.
 func (t *Table) obstacle(r *Run, byLock map[string]holder, now time.Time) (text string, hangs bool) {
 	h, isHeld := byLock[string(r.lock)]

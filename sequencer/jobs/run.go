@@ -45,7 +45,6 @@ type facts struct {
 	waited      time.Duration // in the waits that are over
 	paused      time.Duration // the part of waited that came after workStarted
 
-	opened  bool // the events begin with the session's first
 	worked  bool
 	request requestState // of the latest acquire
 	revoked bool
@@ -59,6 +58,8 @@ type facts struct {
 	outcome *pb.Outcome
 
 	unconfirmed bool // no event has mentioned the run since a gap
+
+	refusing *pb.RefusingLease // only without a history
 }
 
 type requestState uint8
@@ -118,8 +119,6 @@ func (r *Run) add(b *history.Brief) {
 		r.started = b.Time
 	}
 	switch b.Type {
-	case pb.EventType_EVENT_TYPE_SESSION_OPENED:
-		r.opened = true
 	case pb.EventType_EVENT_TYPE_QUEUED:
 		if r.request != queued {
 			r.setRequest(queued, b.Time)
@@ -139,6 +138,9 @@ func (r *Run) add(b *history.Brief) {
 	case pb.EventType_EVENT_TYPE_SESSION_ENDED:
 		r.end(b.Time, b.Cause)
 		r.outcome = b.Outcome()
+		if len(r.lock) == 0 && r.outcome != nil && len(b.Event().GetLocks()) > 0 {
+			r.lock = append(r.lock, b.Event().Locks[0]...)
+		}
 	}
 }
 

@@ -30,7 +30,7 @@ type Search struct {
 	Provisional func(*pb.ListJobsResponse) error
 }
 
-// Run returns the final answer, or nil if there are no history files at all.
+// Run returns the final answer, or nil if no history is being recorded.
 func (s Search) Run() (*pb.ListJobsResponse, error) {
 	t := NewTable(s.Query)
 	var status *pb.ReadHistoryResponse
@@ -51,8 +51,15 @@ func (s Search) Run() (*pb.ListJobsResponse, error) {
 		resp.Since = timestamp(s.since(page))
 		return s.Provisional(resp)
 	})
-	if err != nil || status.GetFirst() == nil && len(warnings) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	isSwitchedOff := s.Live && status.EndIsLost && status.Position.AsTime().Before(s.From)
+	if len(warnings) == 0 && (status.First == nil || isSwitchedOff) {
+		return nil, nil
+	}
+	if status.First == nil {
+		warnings = append(warnings, "no history can be read")
 	}
 	if skipped > 0 {
 		warnings = append(warnings, fmt.Sprintf("%d more warnings are left out", skipped))

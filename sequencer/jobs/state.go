@@ -20,10 +20,8 @@ const (
 func (r *Run) state() pb.RunState {
 	kind := r.outcome.GetKind()
 	switch {
-	case !r.over && r.request == queued:
+	case !r.over && (r.request == queued || !r.worked):
 		return pb.RunState_RUN_STATE_WAITING
-	case !r.over && !r.worked:
-		return pb.RunState_RUN_STATE_WAITING // it may ask again
 	case !r.over:
 		return pb.RunState_RUN_STATE_RUNNING
 	case r.number(pb.MetadataUnsent) > 0:

@@ -981,7 +981,7 @@ type JobSummary struct {
 	Name   string    `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Health JobHealth `protobuf:"varint,2,opt,name=health,proto3,enum=lkactor.v1.JobHealth" json:"health,omitempty"`
 	// How the job stands, in words, such as "recovered; succeeded" or "failed; 31 of 40 done, 1
-	// failed, 5 blocked, 3 not started".
+	// failed, 8 not started".
 	Text string `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
 	// The run that ended last, or else the oldest that has not ended.
 	LastRun *JobRun `protobuf:"bytes,4,opt,name=last_run,json=lastRun,proto3" json:"last_run,omitempty"`
@@ -1245,9 +1245,8 @@ type TaskCounts struct {
 	Failed uint32                 `protobuf:"varint,3,opt,name=failed,proto3" json:"failed,omitempty"`
 	// Running or waiting.
 	Active uint32 `protobuf:"varint,4,opt,name=active,proto3" json:"active,omitempty"`
-	// Not started because an earlier task failed, as far as the run has reported that.
-	Blocked       uint32 `protobuf:"varint,5,opt,name=blocked,proto3" json:"blocked,omitempty"`
-	NotStarted    uint32 `protobuf:"varint,6,opt,name=not_started,json=notStarted,proto3" json:"not_started,omitempty"`
+	// Including those behind a failed task, and any that were done before the period.
+	NotStarted    uint32 `protobuf:"varint,5,opt,name=not_started,json=notStarted,proto3" json:"not_started,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1306,13 +1305,6 @@ func (x *TaskCounts) GetFailed() uint32 {
 func (x *TaskCounts) GetActive() uint32 {
 	if x != nil {
 		return x.Active
-	}
-	return 0
-}
-
-func (x *TaskCounts) GetBlocked() uint32 {
-	if x != nil {
-		return x.Blocked
 	}
 	return 0
 }
@@ -2069,15 +2061,14 @@ const file_lkactor_v1_admin_proto_rawDesc = "" +
 	"\x06worked\x18\b \x01(\v2\x19.google.protobuf.DurationR\x06worked\x12\x12\n" +
 	"\x04lock\x18\t \x01(\tR\x04lock\x12\x14\n" +
 	"\x05count\x18\n" +
-	" \x01(\x04R\x05count\"\xa1\x01\n" +
+	" \x01(\x04R\x05count\"\x87\x01\n" +
 	"\n" +
 	"TaskCounts\x12\x14\n" +
 	"\x05total\x18\x01 \x01(\rR\x05total\x12\x12\n" +
 	"\x04done\x18\x02 \x01(\rR\x04done\x12\x16\n" +
 	"\x06failed\x18\x03 \x01(\rR\x06failed\x12\x16\n" +
-	"\x06active\x18\x04 \x01(\rR\x06active\x12\x18\n" +
-	"\ablocked\x18\x05 \x01(\rR\ablocked\x12\x1f\n" +
-	"\vnot_started\x18\x06 \x01(\rR\n" +
+	"\x06active\x18\x04 \x01(\rR\x06active\x12\x1f\n" +
+	"\vnot_started\x18\x05 \x01(\rR\n" +
 	"notStarted\"\xfe\x01\n" +
 	"\rClusterStatus\x12\x16\n" +
 	"\x06leader\x18\x01 \x01(\tR\x06leader\x12=\n" +

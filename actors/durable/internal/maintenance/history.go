@@ -74,9 +74,11 @@ func (h *History) Register(server *peer.Server) {
 	server.Handle(readHistoryPath, peer.KnownMembers, h.serveRead)
 }
 
-// Read sends the events that match req and that the user may see.
+// Read sends the events that match req and that the user may see. If visit is not nil, it gets
+// them instead; see [history.Search].
 func (h *History) Read(
-	ctx context.Context, req *pb.ReadHistoryRequest, user *access.User, send func(*pb.ReadHistoryResponse) error,
+	ctx context.Context, req *pb.ReadHistoryRequest, user *access.User,
+	visit func(*history.Brief), send func(*pb.ReadHistoryResponse) error,
 ) error {
 	if err := h.cluster.checkJoined(); err != nil {
 		return err
@@ -90,6 +92,7 @@ func (h *History) Read(
 		Others:  func() []*history.Source { return h.others(ctx) },
 		Cluster: h.cluster.Joiner.Cluster().String(),
 		Pace:    func(worked time.Duration) error { return pace(ctx, h.limiter, worked) },
+		Visit:   visit,
 	}
 	var warnings []string
 	if h.cluster.Node.View().Leader.ID == 0 {

@@ -122,7 +122,7 @@ func newRoot() *cobra.Command {
 	group("Serve", serve.NewServe())
 	group("Administer members and users", membership.NewCluster(), membership.NewKey())
 	group("Back up and restore", backup.NewBackup(), backup.NewRestore(), backup.NewVerify())
-	group("Investigate incidents", incident.NewCheck(), incident.NewExplain(), replay.NewCommand())
+	group("Investigate incidents", incident.NewCheck(), incident.NewExplain(), incident.NewJobs(), replay.NewCommand())
 	root.AddCommand(demo.NewCommand(), newVersion())
 	root.AddCommand(&cobra.Command{Use: "exit-codes", Short: "The exit codes of all commands", Long: cli.ExitCodesHelp})
 	addVersionFlag(root)

@@ -107,8 +107,16 @@ func (f *explainFlags) checkLog(log *trace.Log) error {
 	if !log.IsHistory() && (f.from.IsWall() || f.to.IsWall()) {
 		return cli.Exitf(cli.ExitUsage, "--at, --from and --to must be integers, because %s is a plain log", log.Name)
 	}
+	if log.IsHistory() {
+		return f.checkWallTimes()
+	}
+	return nil
+}
+
+// checkWallTimes returns an error unless the time flags suit a history.
+func (f *explainFlags) checkWallTimes() error {
 	isInteger := func(t trace.Time) bool { return t.Valid && !t.IsWall() }
-	if log.IsHistory() && (isInteger(f.from) || isInteger(f.to)) {
+	if isInteger(f.from) || isInteger(f.to) {
 		return cli.Exitf(cli.ExitUsage,
 			"in a history, a time must look like 03:12, 2h or 2026-03-01T03:12:00Z")
 	}

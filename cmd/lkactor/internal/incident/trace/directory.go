@@ -40,11 +40,14 @@ func NewDirectory(dir string) (*Log, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Log{Name: dir, Search: localSearch(history.Search{Source: source, Cluster: cluster})}, nil
+	l := &Log{Name: dir}
+	l.Search = l.localSearch(history.Search{Source: source, Cluster: cluster})
+	return l, nil
 }
 
-func localSearch(s history.Search) Search {
+func (l *Log) localSearch(s history.Search) Search {
 	return func(ctx context.Context, req *pb.ReadHistoryRequest, receive func(*pb.ReadHistoryResponse) error) error {
+		s.Visit = l.Visit
 		return s.Run(ctx, req, access.Local(), receive)
 	}
 }
