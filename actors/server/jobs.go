@@ -52,7 +52,7 @@ func (s *Server) listJobs(ctx context.Context, req *pb.ListJobsRequest, send sen
 	}
 	if resp == nil && err == nil {
 		ask := func(req *pb.Request) (*pb.Response, error) { return s.roundTrip(ctx, user, req) }
-		resp, err = jobs.Recall{Query: query, Ask: ask, Started: s.started, Now: now}.Run()
+		resp, err = jobs.Recall{Query: query, Ask: ask, Now: now}.Run()
 	}
 	if err != nil {
 		return journalError(err)

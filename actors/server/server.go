@@ -101,8 +101,6 @@ type Server struct {
 	config Config
 	http   *http.Server
 
-	started time.Time // the engine has kept its problems at least since then
-
 	conns    *conns
 	usage    sync.Map           // of *userUsage, by user name
 	warnings *slog.Logger       // throttled; see warningBurst
@@ -121,7 +119,7 @@ func New(engine *actors.Engine, config Config) *Server {
 	}
 	hostLogger := config.Logger
 	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
-	s := &Server{engine: engine.Transport(), config: config, started: time.Now()}
+	s := &Server{engine: engine.Transport(), config: config}
 	s.member, _ = s.engine.Journal().(sequencer.MemberJournal)
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.conns = newConns()

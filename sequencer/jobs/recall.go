@@ -23,8 +23,8 @@ type Recall struct {
 	Query
 	// Ask sends a query to the engine, on behalf of the user.
 	Ask func(*pb.Request) (*pb.Response, error)
-	// Started is the time since which the engine has kept problems, and Now the current time.
-	Started, Now time.Time
+	// Now is the current time.
+	Now time.Time
 }
 
 // Run returns the answer. Its errors are those of Ask.
@@ -41,7 +41,7 @@ func (c Recall) Run() (*pb.ListJobsResponse, error) {
 	problems := reply.GetListProblems()
 	addProblems(t, problems)
 
-	since := c.Started
+	since := problems.Since.AsTime()
 	for _, list := range [][]*pb.Event{problems.FailedJobs, problems.Expiries} {
 		if len(list) >= fullProblemList {
 			since = later(since, list[len(list)-1].Time.AsTime())

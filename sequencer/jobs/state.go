@@ -108,6 +108,9 @@ func (r *Run) text(state pb.RunState) string {
 	case pb.RunState_RUN_STATE_WAITING:
 		return "still waiting for " + lock
 	case pb.RunState_RUN_STATE_RUNNING:
+		if r.revoked || r.lost {
+			return "still running, although its lease was revoked or lost"
+		}
 		return "still running"
 	case pb.RunState_RUN_STATE_SUCCEEDED:
 		return "succeeded"
