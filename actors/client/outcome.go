@@ -56,7 +56,7 @@ var recordedAs = map[Outcome]pb.OutcomeKind{
 type facts struct {
 	panicked bool  // in the work or the function of OnWait, or by runtime.Goexit
 	wait     error // why the job did not get its locks
-	drained  bool  // its WaitContext was done by then, and its context was not
+	drained  bool  // its WaitContext was done by then
 	failure  error // the work's own error, which can match anything, such as a nested job's loss
 	deadlock error // the deadlock that has made the work fail
 	stop     error // why the job had been told to stop when its work ended

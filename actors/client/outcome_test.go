@@ -111,13 +111,13 @@ func TestJobsThatGiveUpInTheBacklogAreReported(t *testing.T) {
 	})
 }
 
-func TestCancellationPrecedesADrain(t *testing.T) {
+func TestDrainPrecedesACancellation(t *testing.T) {
 	withSpy(t, func(t *testing.T, s *spy, c *client.Client) {
 		acquire(t, open(t, c, "holder"), "a")
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(time.Second, cancel)
 		result, _ := s.client.Run(ctx, client.Job{Locks: claims("a"), WaitContext: ctx}, noWork)
-		wantEqual(t, "result", result.Outcome, client.Canceled)
+		wantEqual(t, "result", result.Outcome, client.Drained)
 	})
 }
 

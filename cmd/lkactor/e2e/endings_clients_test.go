@@ -55,19 +55,21 @@ func appliesToActors(e ending) bool {
 
 var errWork = errors.New("the work failed")
 
-var outcomeNames = map[client.Outcome]string{
-	client.Succeeded:   "Succeeded",
-	client.Skipped:     "Skipped",
-	client.Failed:      "Failed",
-	client.Panicked:    "Panicked",
-	client.Canceled:    "Canceled",
-	client.Revoked:     "Revoked",
-	client.LeaseLost:   "LeaseLost",
-	client.Interrupted: "Interrupted",
-	client.NotRecorded: "NotRecorded",
-	client.Replaced:    "Replaced",
-	client.Busy:        "Busy",
-	client.TimedOut:    "TimedOut",
+func outcomeNames() map[client.Outcome]string {
+	return map[client.Outcome]string{
+		client.Succeeded:   "Succeeded",
+		client.Skipped:     "Skipped",
+		client.Failed:      "Failed",
+		client.Panicked:    "Panicked",
+		client.Canceled:    "Canceled",
+		client.Revoked:     "Revoked",
+		client.LeaseLost:   "LeaseLost",
+		client.Interrupted: "Interrupted",
+		client.NotRecorded: "NotRecorded",
+		client.Replaced:    "Replaced",
+		client.Busy:        "Busy",
+		client.TimedOut:    "TimedOut",
+	}
 }
 
 // A goJob is a job in the test's process.
@@ -204,7 +206,7 @@ func (j *goJob) finish() {
 		j.expect("outcome", "Panicked", j.outcome)
 		return
 	}
-	j.expect("outcome", outcomeNames[j.result.Outcome], j.outcome)
+	j.expect("outcome", outcomeNames()[j.result.Outcome], j.outcome)
 	j.expect("Started", j.result.Started, j.begins())
 	j.expect("Skipped", j.result.Skipped, j.outcome == "Skipped")
 	j.expect(fmt.Sprintf("matches of %q", fmt.Sprint(j.err)), j.matchedErrors(), j.goError)

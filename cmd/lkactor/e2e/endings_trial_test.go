@@ -37,79 +37,85 @@ const (
 )
 
 // leaseEvents has what can happen to a job during its work.
-var leaseEvents = map[string]func(*trial, runningJob){
-	"held": func(*trial, runningJob) {},
-	// The lease expires by the job's clock, but its session survives, as it may after an outage.
-	"expired": func(tr *trial, job runningJob) {
-		tr.link.dropKeepAlives()
-		req := &pb.KeepAliveRequest{SessionId: tr.session, Ttl: durationpb.New(longTTL)}
-		_, err := tr.client.Do(tr.ctx, &pb.Request{Op: &pb.Request_KeepAlive{KeepAlive: req}})
-		check(tr.t, err)
-		job.awaitLoss()
-	},
-	// The whole session expires.
-	"vanished": func(tr *trial, job runningJob) {
-		tr.link.down.Store(true)
-		tr.awaitHistory()
-		tr.link.down.Store(false)
-		job.awaitLoss()
-	},
-	"revoked": func(tr *trial, job runningJob) {
-		tr.revoke(false)
-		job.awaitLoss()
-	},
-	"forced": func(tr *trial, job runningJob) {
-		tr.revoke(true)
-		job.awaitLoss()
-	},
-	// Force follows a revocation, because the work goes on.
-	"escalated": func(tr *trial, job runningJob) {
-		tr.revoke(false)
-		job.awaitLoss()
-		tr.revoke(true)
-	},
-	// Only the service's response at the end reveals a forced revocation.
-	"unnoticed": func(tr *trial, _ runningJob) {
-		tr.link.dropKeepAlives()
-		tr.revoke(true)
-	},
-	// The job may not write the record of once.
-	"refused": func(tr *trial, _ runningJob) {
-		tr.link.refuseRecords(connect.CodePermissionDenied, pb.Reason_REASON_PERMISSION_DENIED)
-	},
-	// The record is fenced, as if the lock had passed on right after the job confirmed its lease.
-	"stale": func(tr *trial, _ runningJob) {
-		tr.link.refuseRecords(connect.CodeFailedPrecondition, pb.Reason_REASON_STALE_TOKEN)
-	},
+func leaseEvents() map[string]func(*trial, runningJob) {
+	return map[string]func(*trial, runningJob){
+		"held": func(*trial, runningJob) {},
+		// The lease expires by the job's clock, but its session survives, as it may after an outage.
+		"expired": func(tr *trial, job runningJob) {
+			tr.link.dropKeepAlives()
+			req := &pb.KeepAliveRequest{SessionId: tr.session, Ttl: durationpb.New(longTTL)}
+			_, err := tr.client.Do(tr.ctx, &pb.Request{Op: &pb.Request_KeepAlive{KeepAlive: req}})
+			check(tr.t, err)
+			job.awaitLoss()
+		},
+		// The whole session expires.
+		"vanished": func(tr *trial, job runningJob) {
+			tr.link.down.Store(true)
+			tr.awaitHistory()
+			tr.link.down.Store(false)
+			job.awaitLoss()
+		},
+		"revoked": func(tr *trial, job runningJob) {
+			tr.revoke(false)
+			job.awaitLoss()
+		},
+		"forced": func(tr *trial, job runningJob) {
+			tr.revoke(true)
+			job.awaitLoss()
+		},
+		// Force follows a revocation, because the work goes on.
+		"escalated": func(tr *trial, job runningJob) {
+			tr.revoke(false)
+			job.awaitLoss()
+			tr.revoke(true)
+		},
+		// Only the service's response at the end reveals a forced revocation.
+		"unnoticed": func(tr *trial, _ runningJob) {
+			tr.link.dropKeepAlives()
+			tr.revoke(true)
+		},
+		// The job may not write the record of once.
+		"refused": func(tr *trial, _ runningJob) {
+			tr.link.refuseRecords(connect.CodePermissionDenied, pb.Reason_REASON_PERMISSION_DENIED)
+		},
+		// The record is fenced, as if the lock had passed on right after the job confirmed its lease.
+		"stale": func(tr *trial, _ runningJob) {
+			tr.link.refuseRecords(connect.CodeFailedPrecondition, pb.Reason_REASON_STALE_TOKEN)
+		},
+	}
 }
 
 // waitEvents has what can keep the work from beginning. before may set the job's options.
-var waitEvents = map[string]struct {
+func waitEvents() map[string]waitEvent {
+	return map[string]waitEvent{
+		"done": {before: func(tr *trial) { tr.runOther(client.Once(onceValue)) }},
+		"replaced": {before: func(tr *trial) {
+			tr.runOther(client.Latest(2))
+			tr.latest = 1
+		}},
+		"busy": {before: func(tr *trial) {
+			tr.block()
+			tr.noWait = true
+		}},
+		"elapsed": {
+			before: func(tr *trial) {
+				tr.block()
+				tr.wait = elapsingWait
+			},
+			queued: func(*trial, runningJob) {},
+		},
+		"stopped": {before: (*trial).block, queued: func(_ *trial, job runningJob) { job.stop() }},
+		// An operator revokes the waiting job.
+		"withdrawn": {before: (*trial).block, queued: func(tr *trial, _ runningJob) {
+			_, err := admin.New(tr.client).RevokeSession(tr.ctx, tr.session, false)
+			check(tr.t, err)
+		}},
+	}
+}
+
+type waitEvent struct {
 	before func(*trial)
 	queued func(*trial, runningJob) // nil if the job does not queue
-}{
-	"done": {before: func(tr *trial) { tr.runOther(client.Once(onceValue)) }},
-	"replaced": {before: func(tr *trial) {
-		tr.runOther(client.Latest(2))
-		tr.latest = 1
-	}},
-	"busy": {before: func(tr *trial) {
-		tr.block()
-		tr.noWait = true
-	}},
-	"elapsed": {
-		before: func(tr *trial) {
-			tr.block()
-			tr.wait = elapsingWait
-		},
-		queued: func(*trial, runningJob) {},
-	},
-	"stopped": {before: (*trial).block, queued: func(_ *trial, job runningJob) { job.stop() }},
-	// An operator revokes the waiting job.
-	"withdrawn": {before: (*trial).block, queued: func(tr *trial, _ runningJob) {
-		_, err := admin.New(tr.client).RevokeSession(tr.ctx, tr.session, false)
-		check(tr.t, err)
-	}},
 }
 
 // An endingsService is the server that all trials share.
@@ -198,12 +204,12 @@ func (tr *trial) endWork(c endingClient) {
 		job.stop()
 		job.awaitStop()
 	}
-	leaseEvents[tr.event](tr, job)
+	leaseEvents()[tr.event](tr, job)
 	job.finish()
 }
 
 func (tr *trial) endWait(c endingClient) {
-	event := waitEvents[tr.event]
+	event := waitEvents()[tr.event]
 	event.before(tr)
 	job := c.start(tr)
 	if event.queued != nil {
@@ -269,13 +275,15 @@ func (tr *trial) runNext() string {
 	return "skips"
 }
 
-var historyWords = map[pb.OutcomeKind]string{
-	pb.OutcomeKind_OUTCOME_KIND_UNSPECIFIED: "nothing",
-	pb.OutcomeKind_OUTCOME_KIND_SUCCEEDED:   "succeeded",
-	pb.OutcomeKind_OUTCOME_KIND_FAILED:      "failed",
-	pb.OutcomeKind_OUTCOME_KIND_PANICKED:    "panicked",
-	pb.OutcomeKind_OUTCOME_KIND_CANCELED:    "canceled",
-	pb.OutcomeKind_OUTCOME_KIND_LEASE_LOST:  "lost",
+func historyWords() map[pb.OutcomeKind]string {
+	return map[pb.OutcomeKind]string{
+		pb.OutcomeKind_OUTCOME_KIND_UNSPECIFIED: "nothing",
+		pb.OutcomeKind_OUTCOME_KIND_SUCCEEDED:   "succeeded",
+		pb.OutcomeKind_OUTCOME_KIND_FAILED:      "failed",
+		pb.OutcomeKind_OUTCOME_KIND_PANICKED:    "panicked",
+		pb.OutcomeKind_OUTCOME_KIND_CANCELED:    "canceled",
+		pb.OutcomeKind_OUTCOME_KIND_LEASE_LOST:  "lost",
+	}
 }
 
 // awaitHistory waits until the history has the end of the job's session, and returns its outcome.
@@ -311,7 +319,7 @@ func (h *historyReader) lookUp(ctx context.Context, session string) (string, err
 	for stream.Receive() {
 		for _, e := range stream.Msg().Events {
 			if e.Type == pb.EventType_EVENT_TYPE_SESSION_ENDED {
-				word := historyWords[e.Outcome.GetKind()]
+				word := historyWords()[e.Outcome.GetKind()]
 				h.outcomes[e.Session.Id] = word
 				h.outcomes[e.Session.Name] = word
 				h.from = e.Time
