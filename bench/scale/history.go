@@ -47,7 +47,7 @@ func measureHistory(ctx context.Context, binary string, short bool, length time.
 	if err != nil {
 		return nil, err
 	}
-	label, problems := "idle", "No problems found"
+	label, problems := "idle", "when the history broke off" // the fleet never stops
 	if short {
 		label, problems = "of one minute", "next holder:"
 	}

@@ -18,6 +18,8 @@ func (f *filter) beginFile(file File) bool {
 	f.remembered = nil
 	clear(f.byKey)
 	clear(f.queues)
+	clear(f.lasting)
+	clear(f.working)
 	switch {
 	case f.lock != "":
 		return !file.Start.After(f.from)
@@ -29,7 +31,9 @@ func (f *filter) beginFile(file File) bool {
 
 // preview looks at a line ahead of the selection.
 func (f *filter) preview(l *line) error {
-	if !f.problems {
+	if f.problems {
+		f.previewRun(l)
+	} else {
 		f.previewWait(l)
 	}
 	var matters bool

@@ -77,6 +77,7 @@ func (f *filter) takeRemembered() (events []*pb.Event) {
 			continue
 		}
 		f.open[string(key)] = true
+		f.trackSession(&line{head: headOf(e)})
 		if e.Type == pb.EventType_EVENT_TYPE_QUEUED {
 			queue := f.queues[e.Lock]
 			e = queue[0]

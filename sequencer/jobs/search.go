@@ -88,7 +88,7 @@ func (s Search) conclude(t *Table, status *pb.ReadHistoryResponse, warnings []st
 	}
 	// Without an end, the period of an old copy of a history lasts until now as well. Nothing tells
 	// it from the history of a server that has crashed.
-	abandoned := end.Sub(known) > maxSilence && !s.Live
+	abandoned := BreaksOff(known, end) && !s.Live
 	resp := t.answer(known, abandoned)
 	resp.Position = status.Position
 	since := s.since(status)

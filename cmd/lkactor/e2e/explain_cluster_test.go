@@ -45,13 +45,14 @@ func TestExplainThroughAnyOneMember(t *testing.T) {
 	c.run("lkactor explain c --lock db --at "+busy, 1, "is before the history")
 
 	const upgrade = `held by "upgrade" on \S+ \(user "ops", .*reason "schema"\) with token 1`
-	// Only the service knows the user's roles, and the time of a last command without events.
-	const diff = "diff -I '^Problems found from' -I 'searched up to:' - remote"
+	// Only the service knows the user's roles, the time of a last command without events, and that
+	// the open jobs are still alive.
+	const diff = "diff -I '^Problems found from' -I 'searched up to:' -I 'does not say how' - remote"
 	for _, endpoint := range c.endpoints {
 		explain := "lkactor explain --api-key-file eve --server " + endpoint
 		for flags, want := range map[string]string{
 			"--lock db --at " + busy: upgrade + `.*\n  1\. "report"`,
-			"--problems":             `token 1 of "upgrade" was revoked by "ops"(?s:.*)waiting time:\n  db: `,
+			"--problems":             `waiting time:\n  db: (?s:.*)token 1 of "upgrade" was revoked by "ops"`,
 			"--session backup":       `acquire by "backup" rejected: ` + upgrade,
 			"--session export":       `cause: +the service was unavailable(?s:.*)leader change: .* a new leader`,
 		} {

@@ -128,6 +128,32 @@ func TestExplainFindsAnOldPauseThroughTheService(t *testing.T) {
 	sh.run("lkactor explain --problems", 0, `10s of that during the pause that began at .*by user "ops"`)
 }
 
+// hungRun has the commands with which "export" has held L for 100 minutes, so that its next run is
+// refused and "load" waits. Its argument is the time at which they begin.
+const hungRun = `{"tick":{"wallTime":%q}}
+{"newSessionId":"a","request":{"openSession":{"name":"export","ttl":"3600s"}}}
+{"request":{"acquire":{"sessionId":"a","seq":"1","lock":"L"}}}
+{"time":"3000000000000","request":{"keepAlive":{"sessionId":"a"}}}
+{"time":"6000000000000","newSessionId":"b","request":{"openSession":{"name":"export"}}}
+{"time":"6000000000000","request":{"acquire":{"sessionId":"b","seq":"1","lock":"L","noWait":true}}}
+{"time":"6000000000000","request":{"closeSession":{"sessionId":"b"}}}
+{"time":"6000000000000","newSessionId":"c","request":{"openSession":{"name":"load"}}}
+{"time":"6000000000000","request":{"acquire":{"sessionId":"c","seq":"1","lock":"L"}}}
+`
+
+func TestExplainFindsAHungRunThroughTheService(t *testing.T) {
+	t.Parallel()
+	sh := newShell(t)
+	sh.serve("--history=false")
+	start := time.Now().Add(-100 * time.Minute).Format(time.RFC3339)
+	check(t, record(filepath.Join(sh.dir, "recorded"), fmt.Sprintf(hungRun, start)))
+	sh.adoptHistory("recorded", "lkactor.data")
+
+	for _, name := range []string{"export", "load"} {
+		sh.run("lkactor explain --problems", 0, `(?s)Problems found.*"`+name+`": stuck[^\n]*"export" has held "L" for 1h40m`)
+	}
+}
+
 func TestViewerInvestigatesWithoutTheDisk(t *testing.T) {
 	t.Parallel()
 	sh := newShell(t)
@@ -143,7 +169,7 @@ func TestViewerInvestigatesWithoutTheDisk(t *testing.T) {
 
 	const upgrade = `held by "upgrade" on \S+ \(user "ops", .*reason "schema"\) with token 1`
 	const explain = "lkactor explain --api-key-file eve "
-	sh.await(explain+"--problems", `token 1 of "upgrade" was revoked by "ops"(?s:.*)waiting time:\n  db: `)
+	sh.await(explain+"--problems", `waiting time:\n  db: (?s:.*)token 1 of "upgrade" was revoked by "ops"`)
 	sh.run(explain+"--lock db --at now", 0, upgrade)
 	sh.run(explain+"--session backup", 0, `acquire by "backup" rejected: `+upgrade)
 	soon := time.Now().Add(30 * time.Minute).Format(time.RFC3339)

@@ -39,23 +39,23 @@ func TestExplainNamesExactlyTheBadJobsOfANight(t *testing.T) {
 	want := map[string]string{
 		"go-failed":       "1 failed",
 		"go-panicked":     "1 panicked",
-		"go-canceled":     "1 was canceled",
-		"go-gave-up":      "1 failed",
-		"go-lost":         "1 lost its lease",
+		"go-canceled":     "1 canceled",
+		"go-gave-up":      `1 gave up waiting for "busy"`,
+		"go-lost":         "1 revoked by an operator",
 		"actor-failed":    "1 failed",
 		"actor-panicked":  "1 panicked",
 		"python-failed":   "1 failed",
 		"python-session":  "1 failed",
-		"python-canceled": "1 was canceled",
-		"python-gave-up":  "1 failed",
-		"python-lost":     "1 lost its lease",
+		"python-canceled": "1 canceled",
+		"python-gave-up":  `1 gave up waiting for "busy"`,
+		"python-lost":     "1 revoked by an operator",
 		"run-failed":      "5 failed with exit code 3",
 		"run-missing":     "1 failed with exit code 127",
 		"run-killed":      "1 failed with signal 9",
-		"run-gave-up":     "1 failed with exit code 75",
-		"run-canceled":    "1 was canceled and ended with signal 15",
-		"run-withdrawn":   "1 was canceled and ended with signal 15",
-		"run-lost":        "1 lost its lease",
+		"run-gave-up":     `1 gave up waiting for "busy"`,
+		"run-canceled":    "1 canceled and ended with signal 15",
+		"run-withdrawn":   `1 canceled while waiting for "busy"`,
+		"run-lost":        "1 revoked by an operator",
 		"last":            "1 failed with exit code 1",
 	}
 	explain := sh.start("lkactor explain --problems")
@@ -69,6 +69,7 @@ func TestExplainNamesExactlyTheBadJobsOfANight(t *testing.T) {
 	if !maps.Equal(got, want) {
 		t.Errorf("got the failed jobs\n%v, want\n%v, in:\n%s", got, want, report)
 	}
+	sh.run("lkactor explain --problems --lock first", 0, `Failed jobs:\n  "python-session": 1 time`)
 	sh.run("grep -r SECRET lkactor.data", 1, "^$")
 }
 
@@ -176,8 +177,11 @@ with suppress(lkactor.LockedError), client("gave-up").lock("busy", timeout=0.1):
     pass
 with suppress(ValueError):
     failed()
-with suppress(ValueError), client("session").session() as session, session.lock("python"):
-    raise ValueError("SECRET")
+with suppress(ValueError), client("session").session() as session:
+    with session.lock("first"):
+        pass
+    with session.lock("python"):
+        raise ValueError("SECRET")
 with suppress(asyncio.CancelledError):
     asyncio.run(canceled())
 with suppress(lkactor.LeaseLostError), client("lost").lock("python") as lease:
@@ -186,10 +190,14 @@ with client("exited").lock_all(["python", "other"]):
     sys.exit(0)
 `
 
-func pythonNight(sh *shell) {
+func usePython(sh *shell) {
 	source, err := filepath.Abs("../../../actors/client/python")
 	check(sh.t, err)
 	sh.env = append(sh.env, "PYTHONPATH="+source)
+}
+
+func pythonNight(sh *shell) {
+	usePython(sh)
 	sh.write("night.py", pythonJobs)
 	sh.run("python3 -B night.py", 0, "")
 }
@@ -215,4 +223,21 @@ func runNight(sh *shell) {
 		p.signal(syscall.SIGTERM)
 		p.exits(128+int(syscall.SIGTERM), "")
 	}
+}
+
+func TestExplainFindsAPythonJobThatWasKilledWhileItWaited(t *testing.T) {
+	t.Parallel()
+	sh := newShell(t)
+	sh.serve("")
+	holder := sh.holder("--name holder --lock busy")
+	usePython(sh)
+	sh.write("wait.py", "import lkactor\nwith lkactor.Client(name='victim', ttl=2).lock('busy'):\n    pass\n")
+	victim := sh.start("python3 -B wait.py")
+	sh.await("lkactor explain --lock busy", `"victim" queued`)
+	victim.signal(syscall.SIGTERM)
+	victim.wait()
+	for _, source := range []string{"", "lkactor.data"} {
+		sh.await("lkactor explain --problems "+source, `(?s)Problems found.*"victim": 1 time.*while waiting for "busy"`)
+	}
+	holder.finish(0, "")
 }

@@ -56,7 +56,7 @@ func TestWriteWithALeaseLostBeforeThePeriodIsAProblem(t *testing.T) {
 	s.step(&pb.Request{Op: &pb.Request_Revoke{Revoke: &pb.RevokeRequest{Lock: "L", Token: 1, Force: true}}})
 	s.pass(120)
 	s.markDone("v", 1)
-	s.explain(flags, "!Problems found")
+	s.explain(flags+" --to "+s.wallTime(), "!Problems found")
 	s.step(&pb.Request{Op: &pb.Request_Write{Write: &pb.WriteRequest{Lock: "L", Key: "k", Value: "v", Token: 1}}})
 	s.explain(flags, "Problems found", "although its lease had ended at 03:00:01")
 }

@@ -64,11 +64,10 @@ func TestExplainListsFailedJobs(t *testing.T) {
 	r.finish("early", killed, 0)
 
 	r.explain("--problems", `Failed jobs:
-  "export": 5 times; the last, at 2026-03-01T03:00:11.000Z on h1, failed with exit code 3
-  "early": 1 time; the last, at 2026-03-01T03:00:15.000Z on h1, was canceled and ended with signal 15
+  "early": 1 time; the last, at 2026-03-01T03:00:15.000Z on h1, canceled and ended with signal 15
   "load": 1 time; the last, at 2026-03-01T03:00:13.000Z on h1, panicked
-
-Problems found`, "!good", `!job "export"`)
+  "export": 5 times; the last, at 2026-03-01T03:00:11.000Z on h1, failed with exit code 3
+`, "!good", `!job "export"`)
 	r.explain("--problems --lock B", `job "load" on h1 panicked`, "Problems found", "!export")
 	r.explain("--problems --lock C", `"early": 1 time`, "!load")
 	r.explain("--problems --session export", `"export": 5 times`, "!load")
@@ -85,9 +84,9 @@ func TestLostLeaseCountsAsOneFailure(t *testing.T) {
 	r.begin("crashed", "A", "B")
 	r.now += time.Minute
 	r.write("other", 1)
-	r.explain("--problems", `"paused": 1 time; the last, at 2026-03-01T03:00:02.000Z on h1, lost its lease`,
+	r.explain("--problems", `"paused": 1 time; the last, at 2026-03-01T03:00:02.000Z on h1, revoked`,
 		`"crashed": 1 time; the last, at 2026-03-01T03:00:17.000Z on h1, lost its lease`)
-	r.explain("--lock L", `job "paused" on h1 lost its lease`, "!succeeded")
+	r.explain("--lock L", `job "paused" on h1 revoked`, "!succeeded")
 }
 
 func TestWriteAfterEarlierLossGetsNoAllClear(t *testing.T) {

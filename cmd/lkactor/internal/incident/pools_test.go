@@ -53,7 +53,7 @@ func TestExplainNamesASize(t *testing.T) {
 		r.explain("--session job", `paused by user "ops"`, `P: user "ops" set the pool's size to 1`,
 			"!paused the pool", "!removed", "2s of that during the pause")
 		r.explain("--json", `"event":"size_set"`, `"size":0,"resized_by":"ops"`, `"event":"size_removed"`)
-		r.explain("--problems", "No problems found", "!first", "P: 3s in 2 waits, longest 2s\n"+
+		r.explain(r.soFar(), "No problems found", "!first", "P: 3s in 2 waits, longest 2s\n"+
 			`    2s of that during the pause that began at 2026-03-01T03:00:02.000Z (by user "ops")`+"\n"+
 			`    1s of that while resized to 1 by user "ops" at 2026-03-01T03:00:05.000Z`+"\n")
 		r.explain("--problems --from 2026-03-01T03:00:04Z", "1s of that during the pause")
@@ -77,11 +77,11 @@ func TestProblemsNameAPauseInForce(t *testing.T) {
 		r := recordPause(t, endFile)
 		r.explain("--problems --to 2026-03-01T03:00:04Z", "No problems found", ".\nBut P is still paused")
 		for _, flags := range []string{"", " --session first", " --session job", " --lock P"} {
-			r.explain("--problems"+flags, "No problems found", "!still paused")
+			r.explain(r.soFar()+flags, "No problems found", "!still paused")
 		}
 		r.resize("Q", new(uint32(0)))
 		r.resize("R", new(uint32(0)))
-		r.explain("--problems", "But Q and 1 other pool are still paused")
+		r.explain(r.soFar(), "But Q and 1 other pool are still paused")
 		r.explain("--problems --lock P", "!still paused")
 	}
 }

@@ -58,7 +58,7 @@ func TestExplainShowsOneWaitOfASet(t *testing.T) {
 		`A: the request of "job" moved on after waiting 3s for its 3 locks`, `B: "job" queued at position 1`)
 	r.explain("--json", `"set_size":3,"partial":true,"waiting_since":"2026-03-01T03:00:02Z"`, `!"moved"`)
 	r.explain("--json --moves", `"event":"moved"`)
-	r.explain("--problems --moves", "No problems found", "!moved")
+	r.explain(r.soFar()+" --moves", "No problems found", "!moved")
 	for _, format := range []string{"svg", "html"} {
 		r.explain("--format "+format, "job waits for one of its 3 locks", "!moved to another queue")
 		r.explain("--moves --format "+format, "moved to another queue")
@@ -119,7 +119,7 @@ func TestUnusedLeasesOfASetAreNoProblem(t *testing.T) {
 	r.request("job", 1, &pb.Claim{Lock: "A", MaxQueue: 1}, &pb.Claim{Lock: "B"})
 	r.step(&pb.Request{Op: &pb.Request_CancelAcquire{CancelAcquire: &pb.CancelAcquireRequest{SessionId: "job", Seq: 1}}})
 	r.explain("", `"job" was withdrawn after waiting 1s for its 2 locks`, `token 1 of "job" was released`, "!lost")
-	r.explain("--problems", "No problems found")
+	r.explain(r.soFar(), "No problems found")
 }
 
 func TestOneCommandCanCloseTwoDeadlocks(t *testing.T) {

@@ -108,7 +108,7 @@ func TestExplainReplacements(t *testing.T) {
 		"L: 10s in 5 waits, longest 3s")
 	r.explain("--session v7", `"v6" (version 6) was replaced`)
 	r.explain("--session v6 --json", `"event":"replaced"`, `"latest":"6","successor":{"latest":"7","client":"v7"`)
-	r.explain("--problems", "No problems found", "!replaced")
+	r.explain(r.soFar(), "No problems found", "!replaced")
 	r.explain("--format svg", ">v6 replaced by version 7<", ">replaced<")
 
 	const at = "--at 2026-03-01T03:00:0"

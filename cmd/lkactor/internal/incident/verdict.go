@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
 )
@@ -31,8 +33,9 @@ const (
 )
 
 // String returns the verdict as lines, or "" if it has nothing to say.
-func (v verdict) String() string {
-	text := v.headline()
+func (v verdict) String() string { return v.headline() + v.describeLimits() }
+
+func (v verdict) describeLimits() (text string) {
 	if len(v.limits) > 0 {
 		text += "Limits of this answer:\n"
 	}
@@ -74,6 +77,7 @@ type examination struct {
 	matched  int // the selected events, apart from hidden moves and those that are limits
 	moves    int // the hidden moves
 	problems int
+	openRuns int // at the end of the period
 
 	gaps, outages, unknownWriters, unknownLeases tally
 	sessionLocks                                 map[string]bool // the locks that --session has used so far
@@ -139,6 +143,12 @@ func (x *examination) add(e *trace.Event) {
 	}
 }
 
+// addJobs notes how the jobs went, once the log has been read.
+func (x *examination) addJobs(r *jobReport) {
+	x.problems += r.count()
+	x.openRuns = r.open
+}
+
 // verdict returns the verdict once the log has been read. hasState says whether the selection has
 // state from before the period, such as a lease, a wait or a pause.
 func (x *examination) verdict(hasState bool) verdict {
@@ -149,6 +159,12 @@ func (x *examination) verdict(hasState bool) verdict {
 		if t.count > 0 {
 			v.limits = append(v.limits, t.String())
 		}
+	}
+
+	// Files cannot show whether their server is still running, or has crashed a moment ago.
+	if x.openRuns > 0 && !f.remote && (!f.to.Valid || isBefore(x.log.Last, f.to)) {
+		v.limits = append(v.limits, fmt.Sprintf("the history does not say how %s ended, which had begun by %s",
+			english.Plural(x.openRuns, "run", ""), x.log.Last))
 	}
 
 	// If a name matches nothing in the period, it is misspelled or its job never ran. Neither must

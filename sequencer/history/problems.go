@@ -1,0 +1,100 @@
+package history
+
+import (
+	"bytes"
+	"time"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// This file finds the runs of jobs that a search for problems follows: those that went wrong, the
+// next success of each such job, those that may hang, and each job's longest run, by which the
+// reader judges whether another run hangs.
+
+// maxFailingNames limits the jobs whose next success a filter looks for. Beyond that, it follows
+// every success.
+const maxFailingNames = 100_000
+
+const (
+	// maxTimedNames limits the jobs whose longest run a filter looks for. Of the other jobs, it
+	// follows the runs that are longer than longRun.
+	maxTimedNames = 10_000
+	longRun       = 30 * time.Minute
+)
+
+// previewRun looks at a line ahead of a search for problems.
+func (f *filter) previewRun(l *line) {
+	f.previewLease(l)
+	isEnd := l.kind == pb.EventType_EVENT_TYPE_SESSION_ENDED
+	hasOutcome := isEnd && bytes.Contains(l.text, []byte(`"outcome":{`))
+	succeeded := hasOutcome && bytes.Contains(l.text, []byte(`"outcome":{"kind":"OUTCOME_KIND_SUCCEEDED"`))
+	isCutShort := isLoss(l) || l.cause == pb.Cause_CAUSE_SESSION_EXPIRED || l.cause == pb.Cause_CAUSE_REVOKED
+	isFull := len(f.failing) >= maxFailingNames
+	switch {
+	case isCutShort, hasOutcome && !succeeded, l.kind == pb.EventType_EVENT_TYPE_REFUSED:
+		f.sessions.add(string(l.session))
+		if !isFull {
+			f.failing[string(sessionName(l))] = true
+		}
+	case succeeded && isFull:
+		f.sessions.add(string(l.session))
+	case succeeded && f.failing[string(sessionName(l))] && !f.sessions.has(l.session):
+		f.sessions.add(string(l.session))
+		delete(f.failing, string(sessionName(l)))
+	}
+	if isEnd {
+		f.previewLength(l, succeeded || !hasOutcome)
+	}
+}
+
+// previewLength follows a run that has ended well, if it is the longest of its job so far. A run that
+// began in an earlier file is followed anyway.
+func (f *filter) previewLength(l *line, endedWell bool) {
+	start, hasWorked := f.working[string(l.session)]
+	delete(f.working, string(l.session))
+	end := parseTime(l.time)
+	if !hasWorked || !endedWell || end.Before(f.from) {
+		return
+	}
+	name := sessionName(l)
+	longest, isTimed := f.longest[string(name)]
+	if !isTimed && len(f.longest) == maxTimedNames {
+		longest = longRun
+	}
+	if end.Sub(start) <= longest {
+		return
+	}
+	f.sessions.add(string(l.session))
+	if isTimed || len(f.longest) < maxTimedNames {
+		f.longest[string(name)] = end.Sub(start)
+	}
+}
+
+// previewLease tracks the leases that outlast the file or the period, and when runs begin to work.
+func (f *filter) previewLease(l *line) {
+	isGrant := l.kind == pb.EventType_EVENT_TYPE_GRANTED
+	if !isGrant && l.kind != pb.EventType_EVENT_TYPE_LEASE_ENDED || !f.to.IsZero() && parseTime(l.time).After(f.to) {
+		return
+	}
+	if !isGrant {
+		delete(f.lasting, string(f.claimKey(l)))
+		return
+	}
+	f.lasting[string(f.claimKey(l))] = l.number
+	if _, isWorking := f.working[string(l.session)]; !isWorking {
+		f.working[string(l.session)] = parseTime(l.time)
+	}
+}
+
+// matchesRun reports whether a line belongs to a run that previewRun has found.
+func (f *filter) matchesRun(l *line) bool {
+	return f.sessions.has(l.session) ||
+		l.kind == pb.EventType_EVENT_TYPE_GRANTED && f.lasting[string(f.claimKey(l))] == l.number
+}
+
+// sessionName returns the name of a line's session, with the escape sequences of JSON.
+func sessionName(l *line) []byte {
+	_, rest, _ := bytes.Cut(l.text, []byte(`","name":"`))
+	name, _, _ := bytes.Cut(rest, []byte(`","`))
+	return name
+}
