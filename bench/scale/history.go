@@ -11,6 +11,8 @@ import (
 	"os/exec"
 	"time"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/leasekeeper/lkactor/bench/internal/report"
 )
 
@@ -64,7 +66,7 @@ func measureHistory(ctx context.Context, binary string, short bool, length time.
 		{[]string{"explain", "--lock", lockName(slot)}, "granted to"},
 		{[]string{"explain", "--session", jobName(slot)}, "granted to"},
 		{[]string{"explain", "--problems"}, problems},
-		{[]string{"jobs"}, fmt.Sprint(started, " runs since")},
+		{[]string{"jobs"}, humanize.Comma(int64(started)) + " runs since"},
 	} {
 		cmd := exec.CommandContext(ctx, binary, append(question.args, dir)...)
 		answer, err := cmd.CombinedOutput()

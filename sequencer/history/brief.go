@@ -37,7 +37,7 @@ func BriefOf(e *pb.Event) *Brief {
 	}
 }
 
-func (b *Brief) read(l *line) {
+func (b *Brief) read(l *line, times *timeParser) {
 	if l.event != nil {
 		*b = *BriefOf(l.event)
 		return
@@ -45,13 +45,42 @@ func (b *Brief) read(l *line) {
 	*b = Brief{
 		Type:      l.kind,
 		Cause:     l.cause,
-		Time:      parseTime(l.time),
+		Time:      times.parse(l.time),
 		Repeated:  l.repeated,
 		Lock:      l.lock,
 		SessionID: l.session,
 		Line:      l.text,
 		tail:      l.tail,
 	}
+}
+
+// A timeParser is like parseTime, but several times faster for the times within one second.
+type timeParser struct {
+	second []byte // the text before the decimals
+	start  time.Time
+}
+
+func (p *timeParser) parse(text []byte) time.Time {
+	const point = len("2006-01-02T15:04:05")
+	if len(text) != len(timeLayout) || text[point] != '.' || text[len(text)-1] != 'Z' {
+		return parseTime(text)
+	}
+	if !bytes.Equal(text[:point], p.second) {
+		t := parseTime(text)
+		if !t.IsZero() {
+			p.second = append(p.second[:0], text[:point]...)
+			p.start = t.Truncate(time.Second)
+		}
+		return t
+	}
+	var micros time.Duration
+	for _, digit := range text[point+1 : len(text)-1] {
+		if digit < '0' || digit > '9' {
+			return time.Time{}
+		}
+		micros = 10*micros + time.Duration(digit-'0')
+	}
+	return p.start.Add(micros * time.Microsecond)
 }
 
 // Event returns the whole event, or nil if the rest of its line is corrupt.

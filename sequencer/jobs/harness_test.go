@@ -44,6 +44,7 @@ func newNight(t *testing.T) *night {
 	n.member = n.engine.NewMember(n.dir)
 	n.member.FileBytes = 4 << 10
 	n.pass(0)
+	n.pass(1500 * time.Microsecond) // so that the times have decimals
 	return n
 }
 

@@ -68,9 +68,7 @@ func TestEndings(t *testing.T) {
 	} {
 		t.Run(want, func(t *testing.T) {
 			n := newNight(t)
-			n.begin("other", busy)
 			n.kill(n.open("job that never asked for a lock"))
-			n.end(n.alive[0], succeeded)
 			n.begin("other", busy)
 			play(n)
 			checkRows(t, n.ask(jobs.Query{Text: "JOB"}), "job "+want)

@@ -140,7 +140,7 @@ func addProblems(t *Table, problems *pb.ListProblemsResponse) {
 		if isForced || e.Cause == pb.Cause_CAUSE_SESSION_EXPIRED {
 			t.Add(&pb.Event{Type: pb.EventType_EVENT_TYPE_SESSION_ENDED, Session: e.Session, Time: e.Time, Cause: e.Cause})
 		}
-		delete(t.open, id)
+		delete(t.open, id) // no further event has this session
 	}
 
 	for _, lease := range problems.RefusingLeases {

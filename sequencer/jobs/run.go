@@ -26,6 +26,7 @@ const (
 // event instead of decoding its session, and a [Table] reuses the buffers.
 type Run struct {
 	facts
+	id   string // its key in a Table
 	name []byte
 	lock []byte // see pb.JobRun.Lock
 	line []byte // an event of the session, unless info is set

@@ -42,10 +42,11 @@ type Table struct {
 	query Query
 	text  []byte // in lower case
 
-	open  map[string]*Run // by session ID
-	spare []*Run
-	rows  map[string]*row
-	tasks int // in all rows
+	open   map[string]*Run // by session ID
+	latest *Run            // that of the previous event, which is often that of the next one too
+	spare  []*Run
+	rows   map[string]*row
+	tasks  int // in all rows
 
 	runs, failures uint64
 	// forgotten and forgottenFailing count the rows that were dropped. A name may count repeatedly.
@@ -99,14 +100,19 @@ func (t *Table) visit(b *history.Brief) {
 	if !concernsRun(b) || t.isAfterPeriod(b.Time) {
 		return
 	}
-	r := t.open[string(b.SessionID)]
+	r := t.latest
+	if r == nil || r.over || r.id != string(b.SessionID) {
+		r = t.open[string(b.SessionID)]
+	}
 	if r == nil {
 		r = t.newRun()
-		t.open[string(b.SessionID)] = r
+		r.id = string(b.SessionID)
+		t.open[r.id] = r
 	}
+	t.latest = r
 	r.add(b)
 	if r.over {
-		delete(t.open, string(b.SessionID))
+		delete(t.open, r.id)
 		t.finish(r)
 	}
 }
