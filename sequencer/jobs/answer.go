@@ -100,7 +100,7 @@ func (t *Table) entries(now time.Time, abandoned bool) []*entry {
 			continue
 		}
 		if e == nil {
-			e = add(cmp.Or(t.rows[string(name)], &row{name: string(name)}))
+			e = add(cmp.Or(t.rows[string(name)], &row{name: string(name), last: new(Run)}))
 		}
 		e.inGraph = e.inGraph || inGraph
 		e.open = append(e.open, r)
@@ -122,16 +122,11 @@ func (t *Table) entries(now time.Time, abandoned bool) []*entry {
 
 // openRuns returns the jobs' sessions that have not ended, oldest first.
 func (t *Table) openRuns() []*Run {
-	var ids []string
-	for id, r := range t.open {
-		if r.isJob() && !r.unconfirmed {
-			ids = append(ids, id)
+	var runs []*Run
+	for _, id := range t.openIDs() {
+		if r := t.open[id]; r.isJob() && !r.unconfirmed {
+			runs = append(runs, r)
 		}
-	}
-	slices.Sort(ids)
-	runs := make([]*Run, len(ids))
-	for i, id := range ids {
-		runs[i] = t.open[id]
 	}
 	slices.SortStableFunc(runs, func(a, b *Run) int { return a.started.Compare(b.started) })
 	return runs

@@ -44,7 +44,7 @@ func holders(open []*Run) map[string]holder {
 // findObstacle notes what has refused the job's latest run, or a run that hangs ahead of one.
 func (t *Table) findObstacle(e *entry, byLock map[string]holder, now time.Time) {
 	if e.refusals > 0 {
-		e.obstacle, e.stuck = t.obstacle(&e.last, byLock, now)
+		e.obstacle, e.stuck = t.obstacle(e.last, byLock, now)
 	}
 	for _, r := range e.open {
 		switch {

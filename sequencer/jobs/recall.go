@@ -98,7 +98,7 @@ func (c Recall) addOpen(t *Table) (isComplete bool, _ error) {
 			return false, err
 		}
 		for _, s := range reply.GetListSessions().GetSessions() {
-			if t.open[s.Info.GetId()] != nil {
+			if t.open[keyOf(s.Info.GetId())] != nil {
 				continue
 			}
 			if s.WaitingFor != "" {
@@ -126,25 +126,25 @@ func addProblems(t *Table, problems *pb.ListProblemsResponse) {
 	for _, e := range events {
 		last[e.Session.GetId()] = e
 	}
-	wasOpen := make(map[string]bool)
+	wasOpen := make(map[sessionKey]bool)
 	for id := range t.open {
 		wasOpen[id] = true
 	}
 	for _, e := range events {
 		id := e.Session.GetId()
 		t.Add(e)
-		if e != last[id] || e.Type == pb.EventType_EVENT_TYPE_SESSION_ENDED || wasOpen[id] {
+		if e != last[id] || e.Type == pb.EventType_EVENT_TYPE_SESSION_ENDED || wasOpen[keyOf(id)] {
 			continue
 		}
 		isForced := e.Type == pb.EventType_EVENT_TYPE_LEASE_ENDED && e.Cause == pb.Cause_CAUSE_REVOKED
 		if isForced || e.Cause == pb.Cause_CAUSE_SESSION_EXPIRED {
 			t.Add(&pb.Event{Type: pb.EventType_EVENT_TYPE_SESSION_ENDED, Session: e.Session, Time: e.Time, Cause: e.Cause})
 		}
-		delete(t.open, id) // no further event has this session
+		delete(t.open, keyOf(id)) // no further event has this session
 	}
 
 	for _, lease := range problems.RefusingLeases {
-		if r := t.open[lease.Session.GetId()]; r != nil && r.refusing == nil {
+		if r := t.open[keyOf(lease.Session.GetId())]; r != nil && r.refusing == nil {
 			r.refusing = lease
 		}
 	}

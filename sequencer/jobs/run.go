@@ -26,7 +26,7 @@ const (
 // event instead of decoding its session, and a [Table] reuses the buffers.
 type Run struct {
 	facts
-	id   string // its key in a Table
+	id   sessionKey // its key in a Table
 	name []byte
 	lock []byte // see pb.JobRun.Lock
 	line []byte // an event of the session, unless info is set
@@ -210,7 +210,9 @@ func (r *Run) grant(b *history.Brief) {
 // endLease notes that a lease has ended, or has been revoked and will end soon.
 func (r *Run) endLease(b *history.Brief) {
 	if b.Type == pb.EventType_EVENT_TYPE_LEASE_ENDED {
-		if i := slices.IndexFunc(r.held, func(h heldLock) bool { return bytes.Equal(h.name, b.Lock) }); i >= 0 {
+		// The usual job has one lock, whose name need not be fetched from memory.
+		hasEnded := func(h heldLock) bool { return len(r.held) == 1 || bytes.Equal(h.name, b.Lock) }
+		if i := slices.IndexFunc(r.held, hasEnded); i >= 0 {
 			last := len(r.held) - 1
 			r.held[i], r.held[last] = r.held[last], r.held[i]
 			r.held = r.held[:last]

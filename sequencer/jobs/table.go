@@ -42,8 +42,8 @@ type Table struct {
 	query Query
 	text  []byte // in lower case
 
-	open   map[string]*Run // by session ID
-	latest *Run            // that of the previous event, which is often that of the next one too
+	open   map[sessionKey]*Run
+	latest *Run // that of the previous event, which is often that of the next one too
 	spare  []*Run
 	rows   map[string]*row
 	tasks  int // in all rows
@@ -57,13 +57,26 @@ type Table struct {
 	pendingGap time.Time // the end of a gap whose repeated events are being read, or zero
 }
 
+// A sessionKey is a session's ID, which is a UUID. Unlike a string, it needs no allocation.
+type sessionKey [36]byte
+
+func keyOf[T string | []byte](id T) (key sessionKey) {
+	copy(key[:], id)
+	return key
+}
+
+// openIDs returns the keys of t.open in a fixed order.
+func (t *Table) openIDs() []sessionKey {
+	return slices.SortedFunc(maps.Keys(t.open), func(a, b sessionKey) int { return bytes.Compare(a[:], b[:]) })
+}
+
 // A row has the runs of one job that have ended.
 type row struct {
 	name           string
 	runs, failures uint64
 	failing        bool // no run has made the last failure good
-	last           Run
-	lastFailure    Run
+	last           *Run // never nil, but not known before the first run
+	lastFailure    *Run
 	lastSuccess    time.Time
 	longest        time.Duration // the work of a run that went well
 	refusals       int           // how many of the latest runs were refused
@@ -81,7 +94,7 @@ func NewTable(q Query) *Table {
 	return &Table{
 		query: q,
 		text:  bytes.ToLower([]byte(q.Text)),
-		open:  make(map[string]*Run),
+		open:  make(map[sessionKey]*Run),
 		rows:  make(map[string]*row),
 	}
 }
@@ -100,13 +113,14 @@ func (t *Table) visit(b *history.Brief) {
 	if !concernsRun(b) || t.isAfterPeriod(b.Time) {
 		return
 	}
+	id := keyOf(b.SessionID)
 	r := t.latest
-	if r == nil || r.over || r.id != string(b.SessionID) {
-		r = t.open[string(b.SessionID)]
+	if r == nil || r.over || r.id != id {
+		r = t.open[id]
 	}
 	if r == nil {
 		r = t.newRun()
-		r.id = string(b.SessionID)
+		r.id = id
 		t.open[r.id] = r
 	}
 	t.latest = r
@@ -153,7 +167,7 @@ func (t *Table) closeGap() {
 	if t.pendingGap.IsZero() {
 		return
 	}
-	for _, id := range slices.Sorted(maps.Keys(t.open)) {
+	for _, id := range t.openIDs() {
 		if r := t.open[id]; r.unconfirmed {
 			r.end(t.pendingGap, pb.Cause_CAUSE_UNSPECIFIED)
 			delete(t.open, id)
@@ -211,7 +225,7 @@ func (t *Table) finish(r *Run) {
 
 func (t *Table) newRow(name string) *row {
 	isOnlyMatch := len(t.rows) == 0 && t.query.Text != ""
-	job := &row{name: name, keepsRuns: isOnlyMatch || t.isExact(name)}
+	job := &row{name: name, last: new(Run), keepsRuns: isOnlyMatch || t.isExact(name)}
 	t.rows[name] = job
 	return job
 }
@@ -236,7 +250,9 @@ func (t *Table) count(job *row, r *Run, state pb.RunState, isTask bool) {
 	n := r.count()
 	job.runs += n
 	t.runs += n
-	job.last.set(r)
+	// Exchanging the runs is faster than copying one. finish has just made r a spare.
+	t.spare[len(t.spare)-1] = job.last
+	job.last = r
 	job.refusals++
 	if state != pb.RunState_RUN_STATE_REFUSED {
 		job.refusals = 0
@@ -246,6 +262,9 @@ func (t *Table) count(job *row, r *Run, state pb.RunState, isTask bool) {
 		job.failures += n
 		t.failures += n
 		job.failing = true
+		if job.lastFailure == nil {
+			job.lastFailure = new(Run)
+		}
 		job.lastFailure.set(r)
 	case r.makesGood(state):
 		job.failing = false
