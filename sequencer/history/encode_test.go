@@ -157,6 +157,7 @@ func FuzzHeadAgreesWithTheEvent(f *testing.F) {
 		for _, h := range []*head{&got, &want} { // nil and empty are the same
 			h.lock = append([]byte{}, h.lock...)
 			h.session = append([]byte{}, h.session...)
+			h.tail = nil // only a line has one
 		}
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("%s has the head %+v, want %+v", text, got, want)
