@@ -45,7 +45,9 @@ func (s *Server) listJobs(ctx context.Context, req *pb.ListJobsRequest, send sen
 	var resp *pb.ListJobsResponse
 	var err error
 	if s.member != nil {
-		read := func(req *pb.ReadHistoryRequest, visit func(*history.Brief), send func(*pb.ReadHistoryResponse) error) error {
+		read := func(
+			req *pb.ReadHistoryRequest, visit func(*history.Brief), send func(*pb.ReadHistoryResponse) error,
+		) error {
 			return s.member.ReadHistory(ctx, req, user, visit, send)
 		}
 		resp, err = jobs.Search{Query: query, Read: read, Now: now, Live: true, Provisional: respond}.Run()

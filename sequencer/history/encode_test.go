@@ -150,6 +150,7 @@ func FuzzHeadAgreesWithTheEvent(f *testing.F) {
 			Session:  &pb.SessionInfo{Id: id, Metadata: map[string]string{key: value}},
 		})
 		got, ok := parseHead(bytes.TrimSpace(text))
+		got.tail = nil // a decoded event has none
 		if !ok {
 			return
 		}

@@ -16,7 +16,7 @@ const (
 )
 
 // A Reader runs a [history.Search] with the given request, Visit and send.
-type Reader func(req *pb.ReadHistoryRequest, visit func(*history.Brief), send func(*pb.ReadHistoryResponse) error) error
+type Reader func(*pb.ReadHistoryRequest, func(*history.Brief), func(*pb.ReadHistoryResponse) error) error
 
 // A Search answers a query from a history.
 type Search struct {

@@ -113,6 +113,9 @@ func (t *Table) visit(b *history.Brief) {
 	if !concernsRun(b) || t.isAfterPeriod(b.Time) {
 		return
 	}
+	if b.Type == pb.EventType_EVENT_TYPE_LEASE_ENDED && b.Cause == pb.Cause_CAUSE_SESSION_CLOSED {
+		return // the end of the session follows, and says the same
+	}
 	id := keyOf(b.SessionID)
 	r := t.latest
 	if r == nil || r.over || r.id != id {

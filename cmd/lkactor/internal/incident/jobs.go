@@ -163,7 +163,9 @@ func (f *jobsFlags) searchFiles(
 		return nil, cli.Exitf(cli.ExitData, "%s:1: not a history file; for a plain log, use 'lkactor explain'", log.Name)
 	}
 	log.Progress = func() { showProgress(log) }
-	search.Read = func(req *pb.ReadHistoryRequest, visit func(*history.Brief), send func(*pb.ReadHistoryResponse) error) error {
+	search.Read = func(
+		req *pb.ReadHistoryRequest, visit func(*history.Brief), send func(*pb.ReadHistoryResponse) error,
+	) error {
 		log.Request = req
 		log.Visit = visit
 		if err := log.ReadHistory(cmd.Context(), func(*pb.Event) {}); err != nil {
