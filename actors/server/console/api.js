@@ -42,9 +42,11 @@ async function send(path, options) {
   return body;
 }
 
+// Without a key, a client certificate counts.
+const authorization = (key) => (key === null ? {} : { Authorization: `Bearer ${key}` });
+
 function callService(service, method, request = {}, key = apiKey()) {
-  const headers = { "Content-Type": "application/json" };
-  if (key !== null) headers.Authorization = `Bearer ${key}`; // without it, a client certificate counts
+  const headers = { "Content-Type": "application/json", ...authorization(key) };
   return send(`lkactor.v1.${service}/${method}`, { method: "POST", headers, body: JSON.stringify(request) });
 }
 
@@ -53,6 +55,57 @@ export const call = (method, request) => callService("LockService", method, requ
 
 /** Like call, for AdminService. */
 export const callAdmin = (method, request) => callService("AdminService", method, request);
+
+// In a stream, each message follows a byte of flags and its length in four bytes.
+const frameHeaderBytes = 5;
+const endOfStreamFlag = 2;
+
+function frame(message) {
+  const data = new TextEncoder().encode(JSON.stringify(message));
+  const header = new DataView(new ArrayBuffer(frameHeaderBytes));
+  header.setUint32(1, data.length);
+  return new Blob([header, data]);
+}
+
+async function* readFrames(body) {
+  const reader = body.getReader();
+  let buffered = new Blob();
+  const take = async (length) => {
+    while (buffered.size < length) {
+      const { value, done } = await reader.read();
+      if (done) throw new APIError("unreachable", "the response is incomplete");
+      buffered = new Blob([buffered, value]);
+    }
+    const taken = buffered.slice(0, length);
+    buffered = buffered.slice(length);
+    return taken;
+  };
+  for (;;) {
+    const header = new DataView(await (await take(frameHeaderBytes)).arrayBuffer());
+    const data = await take(header.getUint32(1));
+    yield { isEnd: Boolean(header.getUint8(0) & endOfStreamFlag), message: JSON.parse(await data.text()) };
+  }
+}
+
+/**
+ * Calls a streaming method of AdminService, and passes each response to receive until the stream
+ * ends or signal aborts it. It throws an APIError.
+ */
+export async function streamAdmin(method, request, signal, receive) {
+  const headers = { "Content-Type": "application/connect+json", ...authorization(apiKey()) };
+  const options = { method: "POST", headers, body: frame(request), signal };
+  try {
+    const response = await fetch(`lkactor.v1.AdminService/${method}`, options);
+    if (!response.ok) throw new APIError("unreachable", `HTTP status ${response.status}`);
+    for await (const { isEnd, message } of readFrames(response.body)) {
+      if (message.error) throw new APIError(message.error.code, message.error.message ?? "");
+      if (isEnd) return;
+      receive(message);
+    }
+  } catch (error) {
+    throw error instanceof APIError ? error : new APIError("unreachable", "no response");
+  }
+}
 
 /** Returns a rejection handler that turns an error with one of the given codes into null. */
 export function ignore(...codes) {

@@ -11,8 +11,10 @@
 import { call, callAdmin, ignore, seesCluster, serverNow } from "./api.js";
 import { render } from "./dom.js";
 import { printable } from "./format.js";
+import { onJobSearchChange, stopJobSearch } from "./jobsearch.js";
 import { onAPIKeyChange } from "./key.js";
 import * as deadlock from "./pages/deadlock.js";
+import * as jobs from "./pages/jobs.js";
 import * as lock from "./pages/lock.js";
 import * as locks from "./pages/locks.js";
 import * as overview from "./pages/overview.js";
@@ -26,7 +28,9 @@ import { leavePage, restoreScroll } from "./scroll.js";
 import { header } from "./ui/header.js";
 import { errorState, isTransient, loadingState, loginState, outageBanner, unknownPage } from "./ui/states.js";
 
-const pages = new Map(Object.entries({ "": overview, locks, lock, sessions, session, problems, deadlock, search }));
+const pages = new Map(
+  Object.entries({ "": overview, jobs, locks, lock, sessions, session, problems, deadlock, search }),
+);
 
 /** The state and actions that are available to views. */
 const app = {
@@ -125,7 +129,9 @@ function pollCluster(enabled) {
 
 function navigate() {
   const route = currentRoute();
-  page = pages.get(route.page) ?? unknownPage;
+  const next = pages.get(route.page) ?? unknownPage;
+  if (next !== page) stopJobSearch(); // paging through an answer needs no new search
+  page = next;
   app.params = route.params;
   app.error = undefined;
   loaded = undefined;
@@ -150,7 +156,10 @@ addEventListener("keydown", (event) => {
 
 onAPIKeyChange(() => {
   app.user = undefined;
+  stopJobSearch();
   navigate();
 });
+
+onJobSearchChange(draw);
 
 navigate();

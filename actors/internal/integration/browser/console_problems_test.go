@@ -14,7 +14,10 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-const recentProblems = `[data-key="Recent problems"]`
+const (
+	recentProblems = `[data-key="Recent problems"]`
+	failedJobs     = `[data-key="Failed jobs"]`
+)
 
 // finish closes the job's session with an outcome.
 func (j *job) finish(ago float64, outcome *pb.Outcome) {
@@ -35,8 +38,8 @@ func TestConsoleShowsHowJobsEnded(t *testing.T) {
 	p.awaitText(recentProblems, "late on h lost its lease. Lock: c.")
 
 	p.visit("#/problems")
-	p.awaitText(`[data-key="Failed jobs"]`, "buggy on h panicked. Locks: a, b.")
-	p.wantText("main", "bad on h failed (exit code 3)", "slow on h was canceled (signal 15)")
+	p.awaitText(failedJobs, "buggy")
+	p.wantText(failedJobs, "panicked", "exit code 3", "Nothing is known from before")
 	p.wantCount(".problems li", 4)
 	p.audit("problems-failed")
 
@@ -49,7 +52,7 @@ func TestConsoleShowsHowJobsEnded(t *testing.T) {
 	p.click("[data-key=History] a", "good")
 	p.awaitText(".heading", "good succeeded")
 	p.visit(sessionPage("bad", "h"))
-	p.awaitText(".heading", "bad failed (exit code 3)")
+	p.awaitText(".heading", "exit code 3")
 	p.wantText(recentProblems, "Job failed")
 	p.click("a", "Show all")
 	p.awaitText(".heading", "Only those that concern this session")
@@ -115,6 +118,9 @@ func TestConsoleLeadsAViewerOfOnePrefixToOtherUsersSessions(t *testing.T) {
 	p.click(".problems a", "slow")
 	p.awaitText("main", "no longer holds or awaits any of your locks")
 	p.wantText(recentProblems, "slow on h lost team/L")
+
+	p.visit("#/jobs")
+	p.awaitText("tbody", "waiter active")
 }
 
 func TestConsoleListsAForcedRevocationOnce(t *testing.T) {

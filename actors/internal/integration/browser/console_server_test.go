@@ -36,6 +36,7 @@ type consoleServer struct {
 	server  *server.Server
 	journal *durable.Journal
 	url     string
+	dir     string // of a member of a cluster
 }
 
 func startServer(t *testing.T, journal actors.Journal, config server.Config) *consoleServer {
@@ -123,14 +124,28 @@ func reservePorts() (addresses map[string]string, reserved []net.Listener) {
 }
 
 // startCluster starts three members, and returns them with the leader first.
-func startCluster(t *testing.T) (members []*consoleServer) {
+func startCluster(t *testing.T) []*consoleServer { return newCluster(t)() }
+
+// newCluster returns a function like startCluster that uses the same directories in every call.
+func newCluster(t *testing.T) (start func() []*consoleServer) {
 	addresses, reserved := reservePorts()
-	for i, l := range reserved {
-		l.Close()
+	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir()}
+	return func() []*consoleServer {
+		for _, l := range reserved {
+			l.Close()
+		}
+		return startMembers(t, addresses, dirs)
+	}
+}
+
+func startMembers(t *testing.T, addresses map[string]string, dirs []string) (members []*consoleServer) {
+	for i, dir := range dirs {
 		cluster := &durable.Cluster{Members: addresses, Timeout: 2 * time.Second}
-		journal, err := durable.Open(t.TempDir(), durable.Config{Member: fmt.Sprint("locks-", i+1), Cluster: cluster})
+		journal, err := durable.Open(dir, durable.Config{Member: fmt.Sprint("locks-", i+1), Cluster: cluster})
 		must(t, err)
-		members = append(members, startServer(t, journal, server.Config{}))
+		s := startServer(t, journal, server.Config{})
+		s.dir = dir
+		members = append(members, s)
 	}
 
 	start := time.Now()

@@ -11,7 +11,7 @@ import { clusterCard } from "../ui/cluster.js";
 import { badge, card, columns, heading, icon, muted, none, note, table, tiles } from "../ui/components.js";
 import { host, lockLink, pastSessionLink, sessionLink } from "../ui/names.js";
 import { hasSize, resumeHint, sizeBadge } from "../ui/pools.js";
-import { allProblems, problemList } from "../ui/problems.js";
+import { allProblems, problemList, sinceNote } from "../ui/problems.js";
 import { firstLock } from "../ui/states.js";
 
 const problemsPerKind = 2;
@@ -36,6 +36,7 @@ export function view(app, { stats, problems, inUse }) {
     "Recent problems",
     h("a", { href: href("problems") }, "Show all"),
     problemList(allProblems(problems), problems.expiries),
+    sinceNote(problems),
   );
   return [
     heading("Overview", { status: !stats.totals && muted("Totals and charts require a role on the empty prefix.") }),
@@ -125,7 +126,7 @@ const blockerLock = (blocker) => [
   hasSize(blocker) && !isPause(blocker) && [" ", sizeBadge(blocker)],
 ];
 
-// Lists the locks of a blocker that holds up several queues, each with the number of jobs behind it.
+// Lists the locks of a blocker that holds up several queues, with the number of jobs behind each.
 function blockerLocks(blocker) {
   const { shares, blocked } = blocker;
   if (!shares.length) return blockerLock(blocker);

@@ -1,9 +1,11 @@
-// The results of the search field: the first sessions and locks whose names contain a text.
+// The results of the search field: the first jobs, sessions and locks whose names contain a text.
 
 import { seesCluster } from "../api.js";
 import { h } from "../dom.js";
+import { searchJobs } from "../jobsearch.js";
 import { href } from "../route.js";
 import { card, heading, muted, note } from "../ui/components.js";
+import { jobTable, searchNotes } from "../ui/jobs.js";
 import { loadPage, lockTable, sessionTable } from "../ui/lists.js";
 import { lockLink, name } from "../ui/names.js";
 
@@ -16,14 +18,15 @@ const searchText = ({ contains, prefix }) => (contains ?? prefix ?? "").trim();
 
 export async function load(params) {
   const request = { contains: searchText(params), pageSize };
+  const jobSearch = searchJobs(request.contains);
   const [locks, sessions] = await Promise.all([
     loadPage("ListLocks", "locks", request),
     loadPage("ListSessions", "sessions", request),
   ]);
-  return { locks, sessions };
+  return { jobSearch, locks, sessions };
 }
 
-export function view({ user, params }, { locks, sessions }) {
+export function view({ user, params }, { jobSearch, locks, sessions }) {
   const contains = searchText(params);
   const showAll = (page, { nextCursor }) =>
     nextCursor && h("a", { href: href(page, { contains }) }, `Show all ${page}`);
@@ -34,8 +37,15 @@ export function view({ user, params }, { locks, sessions }) {
   const scope = !seesCluster(user) && muted(`Among your locks${guests} and your own sessions.`);
   const history = contains && [" Show the history of ", lockLink(contains), "."];
   const noLocks = note(noMatch(locks, "No matching lock is in use."), history);
+  const jobs = jobSearch.answer?.jobs ?? [];
   return [
     heading(["Names that contain “", name(contains), "”"], { status: scope }),
+    card(
+      "Jobs",
+      jobs.length > pageSize && h("a", { href: href("jobs", { contains }) }, "Show all jobs"),
+      jobs.length > 0 && jobTable(jobs.slice(0, pageSize)),
+      searchNotes(jobSearch, !jobs.length && "No matching job has run"),
+    ),
     card(
       "Sessions",
       showAll("sessions", sessions),

@@ -1,12 +1,15 @@
 // The page of one session: what it holds, what it waits for and whom it blocks. The server forgets
-// a session when it ends, so the page then shows what problems and a lock's timeline say about it.
+// a session when it ends, so the page then shows what the history, the problems and a lock's
+// timeline say about it.
 
 import { call, ignore, isAdmin } from "../api.js";
 import { h } from "../dom.js";
 import { count, duration, enumText, number } from "../format.js";
+import { searchJobs } from "../jobsearch.js";
 import { href, required, wholeNumber } from "../route.js";
 import { chainGraph, rootCallout } from "../ui/chain.js";
 import { badge, card, columns, facts, heading, muted, none, note, table } from "../ui/components.js";
+import { jobLink, runText, searchNotes } from "../ui/jobs.js";
 import { awaitedLocks, paged, revokedMark, sessionState } from "../ui/lists.js";
 import { fullName, host, lockLink, name, sessionLink } from "../ui/names.js";
 import { outcomeBadge } from "../ui/outcomes.js";
@@ -22,10 +25,15 @@ export const forms = { id: required, cursor: wholeNumber, requested: wholeNumber
 
 export function title(app, data) {
   const info = data?.session?.info ?? data?.ended;
-  return info?.name ?? "Session";
+  return info?.name ?? app.params.job ?? "Session";
 }
 
-export async function load({ id: sessionId, lock }) {
+// The open session that this page showed last. Its name and lock lead to its outcome once it ends.
+let lastOpen;
+
+const findRun = (search, id) => search?.answer?.runs.find(({ session }) => session.id === id);
+
+export async function load({ id: sessionId, lock, job }) {
   // Another user's session is visible only while it holds or awaits one of this user's locks.
   let denial;
   const unlessDenied = (error) => {
@@ -37,15 +45,22 @@ export async function load({ id: sessionId, lock }) {
     call("GetWaitChain", { sessionId }).catch(unlessDenied),
     loadProblems({ session: sessionId }),
   ]);
-  if (state && chain) return { ...state, chain, problems };
+  if (state && chain) {
+    lastOpen = state.session;
+    return { ...state, chain, problems };
+  }
+  const seen = !denial && lastOpen?.info.id === sessionId ? lastOpen : undefined;
+  lock ??= seen?.leases[0]?.lock;
   const intervals = await findInTimeline(lock, sessionId);
   // A deadlock is also listed for the sessions that survived it, and only its cycle names those.
   const records = [...allProblems(problems), ...intervals];
   const sessions = records.flatMap(({ session, cycle = [] }) => [session, ...cycle.map(({ blocker }) => blocker)]);
-  const ended = sessions.find((session) => session?.id === sessionId);
+  const ended = sessions.find((session) => session?.id === sessionId) ?? seen?.info;
   const outcome = records.find((record) => record.outcome)?.outcome;
-  if (denial && !ended) throw denial;
-  return { ended, isHidden: Boolean(denial), outcome, intervals, problems };
+  const jobName = ended?.name ?? job;
+  if (denial && !jobName) throw denial;
+  const jobSearch = jobName && searchJobs(jobName, (search) => findRun(search, sessionId)?.ended);
+  return { ended, jobSearch, isHidden: Boolean(denial), outcome, lock, intervals, problems };
 }
 
 async function findInTimeline(lock, sessionId) {
@@ -55,23 +70,26 @@ async function findInTimeline(lock, sessionId) {
 }
 
 export function view(app, data) {
-  const { session, contended, contendedCount, blocked, blockedTruncated, chain, ended, intervals, problems } = data;
+  const { session, contended, contendedCount, blocked, blockedTruncated, chain, intervals, problems } = data;
+  const run = findRun(data.jobSearch, app.params.id);
+  const ended = data.ended ?? run?.session;
   const recentProblems = allProblems(problems).length > 0 && problemsCard({ session: app.params.id }, problems);
   const parent = { text: "Sessions", href: href("sessions") };
   if (ended) {
     const explanation = data.isHidden
       ? note("This session is open, but it no longer holds or awaits any of your locks.")
       : note("This session is not open. It was closed or has expired.");
-    const details = card("Details", null, explanation, facts(sessionFacts(ended)));
-    const status = data.outcome ? outcomeBadge(data.outcome) : badge("neutral", data.isHidden ? "open" : "ended");
+    const details = card("Details", null, explanation, facts([["Job", jobLink(ended.name)], ...sessionFacts(ended)]));
+    const reported = data.outcome ? outcomeBadge(data.outcome) : badge("neutral", data.isHidden ? "open" : "ended");
+    const status = run?.ended ? runText(run) : reported;
     return [
       heading(fullName(ended.name), { parent, status }),
-      columns([details, skipsCard(app, app.params.lock, intervals), recentProblems], metadataCard(ended)),
+      columns([details, skipsCard(app, data.lock, intervals), recentProblems], metadataCard(ended)),
     ];
   }
   if (!session) {
     const text = h("p", {}, "It was closed, has expired or never existed.");
-    return fullPage("session", "This session is not open", text);
+    return fullPage("session", "This session is not open", text, data.jobSearch && searchNotes(data.jobSearch));
   }
   const isWaiting = chain.links.length > 0;
   const awaited = contended.filter((lock) => !isQueuePaused(lock));

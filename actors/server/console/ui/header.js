@@ -8,6 +8,7 @@ import { name } from "./names.js";
 
 const sections = [
   { page: "", text: "Overview", iconName: "overview" },
+  { page: "jobs", text: "Jobs", iconName: "check" },
   { page: "locks", text: "Locks", iconName: "lock" },
   { page: "sessions", text: "Sessions", iconName: "session" },
   { page: "problems", text: "Problems", iconName: "alert" },
@@ -31,12 +32,12 @@ function searchForm() {
   };
   return h(
     "form",
-    { class: "field", role: "search", "aria-label": "Locks and sessions", onsubmit },
+    { class: "field", role: "search", "aria-label": "Jobs, locks and sessions", onsubmit },
     icon("search"),
     h("input", {
       id: "search",
-      placeholder: "Find a lock or session",
-      "aria-label": "Find a lock or session by name",
+      placeholder: "Find a job or lock",
+      "aria-label": "Find a job, lock or session by name",
       "aria-keyshortcuts": "/",
       autocomplete: "off",
       spellcheck: "false",

@@ -10,6 +10,7 @@ import { hidden, lockLink, lockList, name, sessionOnHost } from "./names.js";
 import { outcomeText } from "./outcomes.js";
 
 const problemsPerKind = 5;
+const secondsPerDay = 24 * 60 * 60;
 
 /** The lists of events in a ListProblems response. */
 export const problemKinds = [
@@ -44,9 +45,14 @@ export function problemsCard(subject, problems) {
     "Recent problems",
     events.length > 0 && h("a", { href: href("problems", subject) }, "Show all"),
     problemList(events, problems.expiries),
+    sinceNote(problems),
     isFull && note(`Showing the latest ${problemsPerKind} of each kind.`),
   );
 }
+
+/** Says when the lists of a ListProblems response begin, if that was less than a day ago. */
+export const sinceNote = ({ since }) =>
+  since && secondsSince(since) < secondsPerDay && note(`Nothing is known from before ${timeOfDay(since)}.`);
 
 /** Returns a list of problems. It uses expiries to find out who held a rejected token. */
 export function problemList(events, expiries, emptyText = "No recent problems.") {

@@ -1,0 +1,146 @@
+//go:build integration
+
+package browser
+
+import (
+	"net/http"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/leasekeeper/lkactor/actors/server"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+var (
+	succeeded = &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_KIND_SUCCEEDED}
+	exitCode3 = &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_KIND_FAILED, ExitCode: 3}
+)
+
+// begin starts a job that holds a lock of the same name, and returns its session's ID.
+func (s *consoleServer) begin(name string) string {
+	s.t.Helper()
+	id := s.send(openRequest(name, time.Hour, map[string]string{"host": "batch-01"})).GetOpenSession().SessionId
+	s.send(acquireRequest(&pb.AcquireRequest{SessionId: id, Seq: 1, Lock: name}))
+	return id
+}
+
+func (s *consoleServer) finish(id string, outcome *pb.Outcome) {
+	s.t.Helper()
+	req := &pb.CloseSessionRequest{SessionId: id, Outcome: outcome}
+	s.send(&pb.Request{Op: &pb.Request_CloseSession{CloseSession: req}})
+}
+
+// forceSnapshots writes to the leader, which is the first member, until each has a new snapshot.
+func forceSnapshots(t *testing.T, members []*consoleServer) {
+	snapshots := func(s *consoleServer) []string {
+		files, err := filepath.Glob(filepath.Join(s.dir, "snapshots", "*.snap"))
+		must(t, err)
+		return files
+	}
+	var before [][]string
+	for _, s := range members {
+		before = append(before, snapshots(s))
+	}
+	leader := members[0]
+	id := leader.begin("filler")
+	write := &pb.WriteRequest{Lock: "filler", Key: "k", Value: strings.Repeat("v", 60_000), Token: 1}
+	start := time.Now()
+	for i, s := range members {
+		for slices.Equal(snapshots(s), before[i]) {
+			if time.Since(start) > 2*waitTimeout {
+				t.Fatalf("%s has no new snapshot", s.dir)
+			}
+			leader.send(&pb.Request{Op: &pb.Request_Write{Write: write}})
+		}
+	}
+	leader.finish(id, succeeded)
+}
+
+func TestConsoleFindsFinishedJobsAfterARestart(t *testing.T) {
+	t.Parallel()
+	const markup = "<img src=x>"
+	start := newCluster(t)
+	members := start()
+	s := members[0]
+	s.finish(s.begin("nightly-export"), exitCode3)
+	s.finish(s.begin("nightly-export"), exitCode3)
+	failed := time.Now()
+	s.finish(s.begin("nightly-backup"), succeeded)
+	s.finish(s.begin("sync-crm"), exitCode3)
+	s.finish(s.begin("sync-crm"), succeeded)
+	s.finish(s.begin(markup), succeeded)
+	forceSnapshots(t, members)
+	for _, member := range members {
+		member.stop()
+	}
+	members = start()
+	running := members[0].begin("reindex")
+	list := &pb.Request{Op: &pb.Request_ListProblems{ListProblems: new(pb.ListProblemsRequest)}}
+	remembered := members[0].send(list).GetListProblems()
+	if len(remembered.FailedJobs) > 0 || remembered.Since.AsTime().Before(failed) {
+		t.Errorf("after a snapshot, the problems should begin after %v: %v", failed, remembered)
+	}
+
+	p := openConsole(t, members[1].url, "#/search?contains=NIGHTLY")
+	p.awaitText("[data-key=Jobs]", "nightly-backup ok succeeded")
+	p.wantText("[data-key=Jobs] tbody tr:first-child", "nightly-export failing", "exit code 3")
+	p.click("[data-key=Jobs] a", "nightly-export")
+	p.awaitText("[data-key=Runs]", "exit code 3")
+	p.wantCount("[data-key=Runs] tbody tr", 2)
+	p.audit("jobs-runs")
+
+	p.visit("#/jobs")
+	p.awaitText("tbody", "sync-crm recovered")
+	p.wantText("main", markup, "Nothing is known from before")
+	p.wantCount("main img", 0)
+	p.screenshot("jobs")
+	p.click(".toolbar .field", "")
+	p.press("backup\r")
+	p.click("[data-key=Runs] a", "nightly-backup")
+	p.awaitText(".heading", "nightly-backup succeeded")
+
+	p.visit("#/problems")
+	p.awaitText(failedJobs, "2 failures in 2 runs")
+	p.wantCount(failedJobs+" li", 2)
+	p.screenshot("problems-jobs")
+
+	p.visit("#/session?id=" + running)
+	p.awaitText(".heading", "reindex holding")
+	members[0].finish(running, succeeded)
+	p.refresh()
+	p.awaitText(".heading", "reindex succeeded")
+}
+
+func TestConsoleSearchesJobsOnlyWhenAsked(t *testing.T) {
+	t.Parallel()
+	const idle = `import("./console/jobsearch.js").then(({ searchJobs }) => !searchJobs().running)`
+	s := startServer(t, nil, server.Config{})
+	s.finish(s.begin("first"), exitCode3)
+	front := startProxy(t, s, s)
+	p := openConsole(t, front.url, "#/jobs")
+	p.awaitText("tbody", "first failing")
+	p.wantText("main", "Nothing is known from before")
+
+	// The page's clock stops, so that no search becomes due.
+	p.eval(`(performance.now = () => 0, window.calls = [], window.fetch = ((fetch) => (path, options) => {
+		calls.push(path.split("/").pop());
+		return fetch(path, options);
+	})(fetch))`)
+	p.refresh()
+	p.await(`calls.includes("GetUser")`)
+	if p.eval(`calls.includes("ListJobs")`) != "false" {
+		t.Error("a poll has repeated the search")
+	}
+	s.finish(s.begin("second"), exitCode3)
+	p.await(idle)
+	p.click("button", "Refresh")
+	p.awaitText("tbody", "second failing")
+
+	p.await(idle)
+	front.status.Store(http.StatusBadGateway)
+	p.click("button", "Refresh")
+	p.awaitText("main", "Cannot search the jobs")
+}

@@ -1,0 +1,72 @@
+// Runs ListJobs for the current page. It reads a day of history, which is too slow for a page to
+// wait for, and too expensive to repeat with every poll.
+
+import { serverNow, streamAdmin } from "./api.js";
+
+// After a search, the next one waits for minPauseMillis, and for pauseFactor times as long as the
+// search took.
+const minPauseMillis = 10000;
+const pauseFactor = 20;
+// The server responds about once a second, so a search that is silent for this long has failed.
+const maxSilenceMillis = 30000;
+
+let current;
+let notify;
+
+/** Sets the function that is called whenever the search has made progress. */
+export function onJobSearchChange(listener) {
+  notify = listener;
+}
+
+/** Cancels the search, and forgets its answer. */
+export function stopJobSearch() {
+  current?.controller?.abort();
+  current = undefined;
+}
+
+/**
+ * Returns the search for the jobs whose names contain text, and starts or repeats it if that is
+ * due and isSettled(search) is false. The search changes as responses arrive. It has these fields:
+ *
+ *   answer   the latest ListJobsResponse, if any; a provisional one never replaces a complete one
+ *   time     the server's time in milliseconds when the search for that answer began
+ *   error    why the last attempt failed, if it did
+ *   running  whether a call is in progress
+ */
+export function searchJobs(text = "", isSettled = () => false) {
+  if (current?.text !== text) {
+    stopJobSearch();
+    current = { text, dueAt: 0 };
+  }
+  if (performance.now() >= current.dueAt && !isSettled(current)) repeatJobSearch();
+  return current;
+}
+
+/** Repeats the search now, unless it is running. */
+export async function repeatJobSearch() {
+  const search = current;
+  if (search.running) return;
+  const controller = new AbortController();
+  const start = performance.now();
+  const time = serverNow();
+  const watch = () => setTimeout(() => controller.abort(), maxSilenceMillis);
+  let watchdog = watch();
+  search.controller = controller;
+  search.running = true;
+  try {
+    await streamAdmin("ListJobs", { text: search.text }, controller.signal, (answer) => {
+      clearTimeout(watchdog);
+      watchdog = watch();
+      if (answer.provisional && search.answer && !search.answer.provisional) return;
+      Object.assign(search, { answer, time, error: undefined });
+      notify();
+    });
+  } catch (error) {
+    search.error = error;
+  }
+  clearTimeout(watchdog);
+  const end = performance.now();
+  search.running = false;
+  search.dueAt = end + Math.max(minPauseMillis, search.error ? 0 : pauseFactor * (end - start));
+  notify();
+}

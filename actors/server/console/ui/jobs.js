@@ -1,0 +1,114 @@
+// Shows the answer of a search for jobs; see jobsearch.js. The server decides how each job stands,
+// in which order jobs are listed, and in which words.
+
+import { serverNow } from "../api.js";
+import { h } from "../dom.js";
+import { count, duration, number, printable, timeOfDay } from "../format.js";
+import { repeatJobSearch } from "../jobsearch.js";
+import { href } from "../route.js";
+import { badge, icon, muted, none, note, table } from "./components.js";
+import { fullName, host, name } from "./names.js";
+
+// The period that a search covers if the history is long enough, less a margin for the clocks.
+const usualPeriodMillis = (24 * 60 - 1) * 60 * 1000;
+
+const healths = new Map([
+  ["JOB_HEALTH_FAILING", { tone: "bad", text: "failing", iconName: "alert" }],
+  ["JOB_HEALTH_RECOVERED", { tone: "waiting", text: "recovered", iconName: "check" }],
+  ["JOB_HEALTH_ACTIVE", { tone: "held", text: "active" }],
+  ["JOB_HEALTH_OK", { tone: "good", text: "ok" }],
+]);
+
+const healthOf = ({ health }) => healths.get(health) ?? { tone: "neutral", text: "unknown" };
+
+/** Reports whether a job is failing or has recovered. */
+export const hasFailed = ({ health }) => health === "JOB_HEALTH_FAILING" || health === "JOB_HEALTH_RECOVERED";
+
+/** Returns the label for how a job stands. */
+export const healthBadge = (job) => badge(healthOf(job).tone, healthOf(job).text);
+
+/** Returns the link to the runs of a job. */
+export const jobLink = (job) => h("a", { href: href("jobs", { contains: job }) }, name(job));
+
+/** Returns how a run has ended, or what it is doing. */
+export const runText = ({ failed, text }) => h("span", { class: failed ? "failure bad" : undefined }, fullName(text));
+
+const timeCell = (time) => (time ? h("time", { datetime: time }, timeOfDay(time)) : none());
+const durationCell = (value) => (value ? duration(value) : none());
+const hostCell = (run) => (run?.session ? host(run.session) : none());
+
+/** Returns a table with a row for each job name. */
+export const jobTable = (jobs) =>
+  table(jobs, (job) => job.name, [
+    ["Job", (job) => jobLink(job.name)],
+    ["State", healthBadge, "fit"],
+    ["Last run", ({ text }) => fullName(text)],
+    ["Host", ({ lastRun }) => hostCell(lastRun)],
+    ["Ended", ({ lastRun }) => timeCell(lastRun?.ended), "number"],
+    ["Waited", ({ lastRun }) => durationCell(lastRun?.waited), "number"],
+    ["Worked", ({ lastRun }) => durationCell(lastRun?.worked), "number"],
+    ["Last success", ({ lastSuccess }) => timeCell(lastSuccess), "number"],
+    ["Runs", ({ runCount }) => number(Number(runCount)), "number"],
+    ["Failures", ({ failureCount }) => number(Number(failureCount)), "number"],
+  ]);
+
+const runLink = ({ session }) =>
+  h("a", { href: href("session", { id: session.id, job: session.name }) }, name(session.name));
+
+/** Returns a table of runs. */
+export const runTable = (runs) =>
+  table(runs, ({ session }) => session.id, [
+    ["Session", runLink],
+    ["Outcome", runText],
+    ["Host", hostCell],
+    ["Started", ({ started }) => timeCell(started), "number"],
+    ["Ended", ({ ended }) => timeCell(ended), "number"],
+    ["Waited", ({ waited }) => durationCell(waited), "number"],
+    ["Worked", ({ worked }) => durationCell(worked), "number"],
+  ]);
+
+/** Returns a list of the jobs for which hasFailed is true, in the style of other problems. */
+export function failedJobList(jobs) {
+  const item = (job) => {
+    const { tone, iconName } = healthOf(job);
+    const failure = job.lastFailure;
+    const where = failure?.session?.metadata.host && [", last on ", host(failure.session)];
+    const failures = count(Number(job.failureCount), "failure");
+    const totals = failure && [` (${failures} in ${count(Number(job.runCount), "run")}`, where, ")"];
+    return h(
+      "li",
+      { key: job.name },
+      h("span", { class: `symbol ${tone}` }, icon(iconName)),
+      h("strong", {}, jobLink(job.name)),
+      failure?.ended && timeCell(failure.ended),
+      h("p", {}, fullName(job.text), totals),
+    );
+  };
+  return h("ul", { class: "problems" }, jobs.map(item));
+}
+
+/** Returns the time of a search's answer, and the button that repeats the search. */
+export const searchStatus = ({ answer, time }) => [
+  answer && muted(`As of ${timeOfDay(time)} `),
+  h("button", { onclick: repeatJobSearch }, "Refresh"),
+];
+
+/**
+ * Returns the notes that say what a search does not know. If the caller has nothing to list, it
+ * passes emptyText, which is shown only once the answer is complete.
+ */
+export function searchNotes({ answer, error, running }, emptyText) {
+  const failure = error && note("Cannot search the jobs: ", h("code", {}, printable(error.message)));
+  if (!answer) return failure || note("Searching…");
+  const { provisional, position, since, limits } = answer;
+  const isShort = since && serverNow() - Date.parse(since) < usualPeriodMillis;
+  const period = isShort ? `since ${timeOfDay(since)}` : "in the last 24 hours";
+  const progress = position && ` It has the runs up to ${timeOfDay(position)}.`;
+  return [
+    failure,
+    provisional && note(running ? "Searching… " : "", "This list is incomplete.", progress),
+    !provisional && emptyText && note(`${emptyText} ${period}.`),
+    isShort && note(`Nothing is known from before ${timeOfDay(since)}.`),
+    limits.map((limit) => note("Note: ", fullName(limit), ".")),
+  ];
+}
