@@ -289,5 +289,5 @@ func TestExplainDoesNotMakeTheServerWaitForAPager(t *testing.T) {
 
 func TestExplainNeedsADurableServer(t *testing.T) {
 	sh, _ := newServer(t)
-	sh.run("lkactor explain", 1, "an in-memory server has no cluster, backups or history")
+	sh.run("lkactor explain", 1, "an in-memory server has no cluster, backups or history; .* without --memory")
 }

@@ -80,7 +80,7 @@ def test_keepalives_continue_during_a_search(proxy, fast_keepalives):
         proxy.calls.clear()
         eventually(lambda: proxy.calls.count("KeepAlive") > 2)
         del proxy.faults["KeepAlive"]
-        client.read("a", "k")  # a keepalive ends the search
+        client.read("b", "k")  # a keepalive ends the search
 
 
 def test_dead_connections_are_replaced(relay, fast_keepalives, monkeypatch):
