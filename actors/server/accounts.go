@@ -51,7 +51,8 @@ func identifyAccounts(srv *http.Server, logger *slog.Logger) {
 		if err == nil {
 			return ctx
 		}
-		if !errors.Is(err, account.ErrDenied) {
+		// A client that has already given up has no account to look up, and is not worth a warning.
+		if !errors.Is(err, account.ErrDenied) || closedByPeer(socketOf(c)) {
 			socketOf(c).Close() // clients retry after this, but not after a denial
 		}
 		return context.WithValue(ctx, deniedKey{}, err)
