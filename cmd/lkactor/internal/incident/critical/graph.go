@@ -47,6 +47,21 @@ func (r *Run) noteCrash(j *job, e *pb.Event) {
 	}
 }
 
+// usualTTL is the default TTL of a session. The history has no keepalives of a job without a lease.
+const usualTTL = 15 * time.Second
+
+// noteExpiredWait is called when the session of task j has expired in a queue. It estimates when the
+// task died, so that its lock is not blamed for the time since then.
+func (r *Run) noteExpiredWait(j *job) {
+	died := r.now.Add(-usualTTL)
+	if !r.outage.To.Before(died) && r.outage.From.Before(died) { // it has put off the expiry
+		died = r.outage.From.In(r.now.Location())
+	}
+	if j.died.IsZero() {
+		j.died = later(later(j.start, j.waiting.From), died)
+	}
+}
+
 // taskBefore returns the job that task j follows, and whether its run was resumed in between.
 func (r *Run) taskBefore(j *job) (_ handoff, resumed bool) {
 	latest := func(name string) (h handoff) {
@@ -64,12 +79,11 @@ func (r *Run) taskBefore(j *job) (_ handoff, resumed bool) {
 	if h.job != nil && h.job.session == j.session {
 		return h, false
 	}
-	// Of a resumed run, the labels name any parent that was already done.
-	if h = previous; h.job == nil {
-		for _, last := range r.lastTasks[j.graph] {
-			if last.job.session != j.session && last.job.opened < j.opened && last.alive().After(h.alive()) {
-				h = last
-			}
+	// The earlier run lasted until its last task ended, which need not be this task or its parent.
+	h = previous
+	for _, last := range r.lastTasks[j.graph] {
+		if last.job.session != j.session && last.job.opened < j.opened && last.alive().After(h.alive()) {
+			h = last
 		}
 	}
 	h.at = h.alive()
