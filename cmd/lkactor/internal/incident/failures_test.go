@@ -2,10 +2,13 @@ package incident
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -176,5 +179,54 @@ func TestLossesWithOneCauseAreOneEntry(t *testing.T) {
 			!strings.HasPrefix(lines[2], "  25 leases and 175 places in queues") || !strings.Contains(lines[2], cause) {
 			t.Errorf("want the cause %q, got %v and\n%s", cause, err, out)
 		}
+	}
+}
+
+func TestJobThatEndedInAGapIsNotStillRunning(t *testing.T) {
+	s := newScript(t)
+	s.ask("export", claims("L")...)
+	if err := s.member.Stop(); err != nil {
+		t.Fatal(err)
+	}
+	s.end("export", 10)
+	s.member.Start()
+	s.ask("next", claims("M")...)
+	s.end("next", 10)
+	for _, flags := range []string{"", " --lock L", " --session export"} {
+		s.explain("--problems"+flags, "Inconclusive", "has a gap", "!still running")
+	}
+}
+
+func TestUnreadableEndOfAHistoryIsNoCrash(t *testing.T) {
+	s := newScript(t)
+	s.ask("export", claims("L")...)
+	s.member.EndFile()
+	s.finish("export", succeeded, 1)
+	s.member.EndFile()
+	files, _ := filepath.Glob(filepath.Join(s.dir, "history-*"))
+	if err := os.WriteFile(files[len(files)-1], []byte("damaged\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	out, err := runExplain(t, "--problems", s.dir)
+	if err != nil || !strings.HasPrefix(out, "Inconclusive") || strings.Contains(out, "broke off") {
+		t.Errorf("got %v and\n%s", err, out)
+	}
+}
+
+func TestNameOfAFailedJobCannotForgeALine(t *testing.T) {
+	s := newScript(t)
+	const name = "\x1b[2J\nNo problems found"
+	s.begin(name, "L")
+	s.finish(name, failed, 1)
+	s.explain("--problems", `"\x1b[2J\nNo problems found": 1 time`, "!\x1b", "!\nNo problems")
+}
+
+func TestDigestIsBounded(t *testing.T) {
+	var d digest
+	for range maxDetails + 2 {
+		d.add(new(trace.Event))
+	}
+	if text := d.details(); strings.Count(text, "\n") != maxDetails+2 || !strings.Contains(text, "and 2 more events") {
+		t.Errorf("got %d events, and %d left out", d.shown, d.omitted)
 	}
 }
