@@ -6,6 +6,7 @@ import { call, ignore, isAdmin } from "../api.js";
 import { h } from "../dom.js";
 import { count, duration, enumText, number } from "../format.js";
 import { searchJobs } from "../jobsearch.js";
+import { apiKey } from "../key.js";
 import { href, required, wholeNumber } from "../route.js";
 import { chainGraph, rootCallout } from "../ui/chain.js";
 import { badge, card, columns, facts, heading, muted, none, note, table } from "../ui/components.js";
@@ -29,11 +30,13 @@ export function title(app, data) {
 }
 
 // The open session that this page showed last. Its name and lock lead to its outcome once it ends.
+// It is stored with the API key, because the tab's next user may have other roles.
 let lastOpen;
 
 const findRun = (search, id) => search?.answer?.runs.find(({ session }) => session.id === id);
 
 export async function load({ id: sessionId, lock, job }) {
+  const key = apiKey();
   // Another user's session is visible only while it holds or awaits one of this user's locks.
   let denial;
   const unlessDenied = (error) => {
@@ -46,10 +49,10 @@ export async function load({ id: sessionId, lock, job }) {
     loadProblems({ session: sessionId }),
   ]);
   if (state && chain) {
-    lastOpen = state.session;
+    lastOpen = { ...state.session, key };
     return { ...state, chain, problems };
   }
-  const seen = !denial && lastOpen?.info.id === sessionId ? lastOpen : undefined;
+  const seen = !denial && lastOpen?.info.id === sessionId && lastOpen.key === key ? lastOpen : undefined;
   lock ??= seen?.leases[0]?.lock;
   const intervals = await findInTimeline(lock, sessionId);
   // A deadlock is also listed for the sessions that survived it, and only its cycle names those.
