@@ -107,6 +107,14 @@ func TestConsoleFindsFinishedJobsAfterARestart(t *testing.T) {
 	p.wantCount(failedJobs+" li", 2)
 	p.screenshot("problems-jobs")
 
+	p.visit("#/")
+	p.awaitText(recentProblems, "2 failures in 2 runs")
+	p.wantText("main", "Only failed jobs are known from before")
+	if p.eval(`document.body.innerText.includes("No recent problems")`) != "false" {
+		t.Error("the overview gives an all-clear")
+	}
+	p.screenshot("overview-restarted")
+
 	p.visit("#/session?id=" + running)
 	p.awaitText(".heading", "reindex holding")
 	members[0].finish(running, succeeded)
@@ -143,4 +151,49 @@ func TestConsoleSearchesJobsOnlyWhenAsked(t *testing.T) {
 	front.status.Store(http.StatusBadGateway)
 	p.click("button", "Refresh")
 	p.awaitText("main", "Cannot search the jobs")
+}
+
+func TestConsoleTellsTheNextUserNothingAboutOtherJobs(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, nil, server.Config{Authenticate: byRole})
+	s.finish(s.begin("team/report"), exitCode3)
+	id := s.begin("secret")
+	p := openConsole(t, s.url, "#/session?id="+id)
+	p.signIn("viewer")
+	p.awaitText(".heading", "secret holding")
+	p.click("button", "Sign out")
+	p.awaitText("h1", "Sign in")
+	s.finish(id, exitCode3)
+
+	p.signIn("viewer:team/")
+	p.awaitText("main", "This session is not open")
+	if text := p.text("main"); strings.Contains(text, "secret") {
+		t.Errorf("the page shows another user's job: %s", text)
+	}
+	p.visit("#/jobs")
+	p.awaitText("tbody", "team/report failing")
+	p.wantCount("tbody tr", 1)
+}
+
+func TestConsoleLeadsFromAGraphsRunToItsTasks(t *testing.T) {
+	t.Parallel()
+	s := startCluster(t)[0]
+	open := func(name, key, value string) string {
+		metadata := map[string]string{pb.MetadataGraphName: "warehouse", pb.MetadataGraphID: "jan-5", key: value}
+		id := s.send(openRequest(name, time.Hour, metadata)).GetOpenSession().SessionId
+		s.send(acquireRequest(&pb.AcquireRequest{SessionId: id, Seq: 1, Lock: name}))
+		return id
+	}
+	run := open("warehouse/jan-5", pb.MetadataGraphTasks, "3")
+	s.finish(open("warehouse/jan-5/extract", pb.MetadataGraphTask, "extract"), succeeded)
+	s.finish(open("warehouse/jan-5/load", pb.MetadataGraphTask, "load"), exitCode3)
+	s.finish(run, exitCode3)
+
+	p := openConsole(t, s.url, "#/jobs")
+	p.click("tbody a", "warehouse/jan-5")
+	p.awaitText("[data-key=Runs]", "load failed with exit code 3")
+	p.wantText("[data-key=list]", "1 of 3 done, 1 failed")
+	p.screenshot("jobs-graph")
+	p.click("[data-key=Runs] a", "extract")
+	p.awaitText(".heading", "extract succeeded")
 }

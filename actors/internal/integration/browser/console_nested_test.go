@@ -4,6 +4,7 @@ package browser
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/leasekeeper/lkactor/actors/server"
@@ -83,4 +84,30 @@ func TestConsoleShowsTheWorstBlockers(t *testing.T) {
 	p.awaitText(rootsCard, "10 of 15")
 	p.wantText(rootsCard, "holder-0 h lock-0", "popular h busy", "120 jobs")
 	p.screenshot("overview-worst")
+}
+
+func TestConsoleHidesTheLocksOfOtherPrefixesInSharesAndNestedWaits(t *testing.T) {
+	t.Parallel()
+	history := new(past)
+	history.job(90, "holder", "h", "team/a", "team/b", "secret/a")
+	history.job(80, "first", "h", "team/a")
+	history.job(80, "second", "h", "team/b")
+	outer := history.job(80, "outer", "h", "team/c")
+	inner := history.job(70, "inner", "h")
+	inner.open.Metadata[pb.MetadataParents] = outer.id
+	inner.acquire(70, "secret/a")
+
+	p := openConsole(t, history.serve(t, server.Config{Authenticate: byRole}).url, "")
+	p.signIn("viewer:team/")
+	for _, page := range []struct{ fragment, want string }{
+		{"", "holder h team/a (1) team/b (1)"},
+		{"#/sessions", "outer waiting"},
+		{"#/jobs", "outer active"},
+	} {
+		p.visit(page.fragment)
+		p.awaitText("main", page.want)
+		if text := p.text("main"); strings.Contains(text, "secret") || strings.Contains(text, "inner") {
+			t.Errorf("%q shows another prefix: %s", page.fragment, text)
+		}
+	}
 }

@@ -5,13 +5,15 @@
 import { call } from "../api.js";
 import { h } from "../dom.js";
 import { count, duration, number, seconds } from "../format.js";
+import { searchJobs } from "../jobsearch.js";
 import { href } from "../route.js";
 import { chart } from "../ui/chart.js";
 import { clusterCard } from "../ui/cluster.js";
 import { badge, card, columns, heading, icon, muted, none, note, table, tiles } from "../ui/components.js";
+import { failedJobList, hasFailed, searchFailure } from "../ui/jobs.js";
 import { host, lockLink, pastSessionLink, sessionLink } from "../ui/names.js";
 import { hasSize, resumeHint, sizeBadge } from "../ui/pools.js";
-import { allProblems, problemList, sinceNote } from "../ui/problems.js";
+import { allProblems, beginsRecently, problemList, sinceNote } from "../ui/problems.js";
 import { firstLock } from "../ui/states.js";
 
 const problemsPerKind = 2;
@@ -23,21 +25,19 @@ export const section = "";
 
 export const title = () => "Overview";
 
+const isComplete = ({ answer }) => Boolean(answer && !answer.provisional);
+
 export async function load() {
   const [stats, problems] = await Promise.all([call("GetStats"), call("ListProblems", { pageSize: problemsPerKind })]);
-  if (stats.totals) return { stats, problems, inUse: stats.totals.heldLocks + stats.totals.pausedPools };
+  // The history has the failed jobs that a restarted server has forgotten. One search finds them all.
+  const jobSearch = beginsRecently(problems) && searchJobs("", isComplete);
+  if (stats.totals) return { stats, problems, jobSearch, inUse: stats.totals.heldLocks + stats.totals.pausedPools };
   const { locks } = await call("ListLocks", { pageSize: 1 });
-  return { stats, problems, inUse: locks.length };
+  return { stats, problems, jobSearch, inUse: locks.length };
 }
 
-export function view(app, { stats, problems, inUse }) {
+export function view(app, { stats, problems, jobSearch, inUse }) {
   const empty = h("div", { class: "card", key: "empty" }, firstLock("No lock is in use", app.user));
-  const problemsCard = card(
-    "Recent problems",
-    h("a", { href: href("problems") }, "Show all"),
-    problemList(allProblems(problems), problems.expiries),
-    sinceNote(problems),
-  );
   return [
     heading("Overview", { status: !stats.totals && muted("Totals and charts require a role on the empty prefix.") }),
     stats.totals && [
@@ -45,8 +45,25 @@ export function view(app, { stats, problems, inUse }) {
       totalTiles(stats),
       h("div", { class: "thirds activity", key: "thirds" }, charts(app, stats), clusterCard(app.cluster)),
     ],
-    columns(inUse ? rootsCard(stats) : empty, problemsCard),
+    columns(inUse ? rootsCard(stats) : empty, problemsCard(problems, jobSearch)),
   ];
+}
+
+function problemsCard(problems, jobSearch) {
+  const events = allProblems(problems);
+  const isForgotten = ({ lastFailure }) =>
+    Date.parse(lastFailure?.ended) <= Date.parse(problems.since) &&
+    !events.some(({ session }) => session?.id === lastFailure.session?.id);
+  const forgotten = jobSearch?.answer?.jobs.filter(hasFailed).filter(isForgotten).slice(0, problemsPerKind) ?? [];
+  const isUnsure = jobSearch && !isComplete(jobSearch);
+  return card(
+    "Recent problems",
+    h("a", { href: href("problems") }, "Show all"),
+    (events.length > 0 || (!forgotten.length && !isUnsure)) && problemList(events, problems.expiries),
+    forgotten.length > 0 && failedJobList(forgotten),
+    isUnsure && (searchFailure(jobSearch) || note("Searching for failed jobs…")),
+    sinceNote(problems, forgotten.length > 0 ? "Only failed jobs are" : undefined),
+  );
 }
 
 const pausedCallout = ({ pausedPools }) =>

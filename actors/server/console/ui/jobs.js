@@ -93,12 +93,16 @@ export const searchStatus = ({ answer, time }) => [
   h("button", { onclick: repeatJobSearch }, "Refresh"),
 ];
 
+/** Returns the note that says why a search has failed, if it has. */
+export const searchFailure = ({ error }) =>
+  error && note("Cannot search the jobs: ", h("code", {}, printable(error.message)));
+
 /**
  * Returns the notes that say what a search does not know. If the caller has nothing to list, it
  * passes emptyText, which is shown only once the answer is complete.
  */
 export function searchNotes({ answer, error, running }, emptyText) {
-  const failure = error && note("Cannot search the jobs: ", h("code", {}, printable(error.message)));
+  const failure = searchFailure({ error });
   if (!answer) return failure || note("Searching…");
   const { provisional, position, since, limits } = answer;
   const isShort = since && serverNow() - Date.parse(since) < usualPeriodMillis;

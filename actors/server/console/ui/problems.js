@@ -50,9 +50,12 @@ export function problemsCard(subject, problems) {
   );
 }
 
-/** Says when the lists of a ListProblems response begin, if that was less than a day ago. */
-export const sinceNote = ({ since }) =>
-  since && secondsSince(since) < secondsPerDay && note(`Nothing is known from before ${timeOfDay(since)}.`);
+/** Reports whether the lists of a ListProblems response begin less than a day ago. */
+export const beginsRecently = ({ since }) => Boolean(since) && secondsSince(since) < secondsPerDay;
+
+/** Says when the lists of a ListProblems response begin, if that was recently. */
+export const sinceNote = (problems, subject = "Nothing is") =>
+  beginsRecently(problems) && note(`${subject} known from before ${timeOfDay(problems.since)}.`);
 
 /** Returns a list of problems. It uses expiries to find out who held a rejected token. */
 export function problemList(events, expiries, emptyText = "No recent problems.") {
