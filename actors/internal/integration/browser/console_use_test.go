@@ -92,7 +92,7 @@ func TestConsoleKeyboardOnly(t *testing.T) {
 	must(t, err)
 	p.press("send\r")
 	p.awaitText("h1", "“send”")
-	p.awaitText("tbody", "send-digest")
+	p.awaitText("[data-key=Jobs]", "send-digest")
 	p.tabTo("send-digest")
 	p.press("\r")
 	p.awaitText(".callout", "schema-migration")

@@ -1,4 +1,4 @@
-// The results of the search field: the first jobs, sessions and locks whose names contain a text.
+// The results of the search field: the first sessions, locks and jobs whose names contain a text.
 
 import { seesCluster } from "../api.js";
 import { h } from "../dom.js";
@@ -41,16 +41,17 @@ export function view({ user, params }, { jobSearch, locks, sessions }) {
   return [
     heading(["Names that contain “", name(contains), "”"], { status: scope }),
     card(
-      "Jobs",
-      jobs.length > pageSize && h("a", { href: href("jobs", { contains }) }, "Show all jobs"),
-      jobs.length > 0 && jobTable(jobs.slice(0, pageSize)),
-      searchNotes(jobSearch, !jobs.length && "No matching job has run"),
-    ),
-    card(
       "Sessions",
       showAll("sessions", sessions),
       sessions.sessions.length ? sessionTable(user, sessions.sessions) : noSessions,
     ),
     card("Locks", showAll("locks", locks), locks.locks.length ? lockTable(locks.locks) : noLocks),
+    // The jobs arrive later, so they come last, where they cannot move a link from under the pointer.
+    card(
+      "Jobs",
+      jobs.length > pageSize && h("a", { href: href("jobs", { contains }) }, "Show all jobs"),
+      jobs.length > 0 && jobTable(jobs.slice(0, pageSize)),
+      searchNotes(jobSearch, !jobs.length && "No matching job has run"),
+    ),
   ];
 }
