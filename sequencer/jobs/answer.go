@@ -88,7 +88,7 @@ func (t *Table) entries(now time.Time, abandoned bool) []*entry {
 		return e
 	}
 	for _, job := range t.rows {
-		if job.last.known {
+		if job.isListed {
 			add(job)
 		}
 	}
@@ -153,6 +153,7 @@ func (e *entry) summary(now time.Time, abandoned bool) *pb.JobSummary {
 		LastSuccess:  timestamp(e.lastSuccess),
 		RunCount:     e.runs,
 		FailureCount: e.failures,
+		Stuck:        e.stuck,
 	}
 	for _, r := range e.open {
 		if !e.isOwn(r) {

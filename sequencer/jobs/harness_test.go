@@ -170,6 +170,9 @@ func checkRows(t *testing.T, resp *pb.ListJobsResponse, want ...string) {
 	t.Helper()
 	var got []string
 	for _, job := range resp.Jobs {
+		if job.Stuck != strings.HasPrefix(job.Text, "stuck;") {
+			t.Errorf("the field stuck contradicts the text: %v", job)
+		}
 		health := strings.TrimPrefix(job.Health.String(), "JOB_HEALTH_")
 		got = append(got, fmt.Sprintf("%s %s %d/%d: %s", job.Name, health, job.FailureCount, job.RunCount, job.Text))
 	}

@@ -229,3 +229,23 @@ func TestManyNamesGiveABoundedAnswer(t *testing.T) {
 	}
 	checkLimit(t, resp, "up to 199000 more jobs are left out, up to 0 of them failing")
 }
+
+func TestTextMatchesInAnyCase(t *testing.T) {
+	n := newNight(t)
+	n.end(n.begin("Export-ΟΔΟΣ", "L"), succeeded)
+	checkRows(t, n.ask(jobs.Query{Text: "eXPORT-οδος"}), "Export-ΟΔΟΣ OK 0/1: succeeded")
+}
+
+func TestGraphBeforeThePeriodDoesNotHideRuns(t *testing.T) {
+	n := newNight(t)
+	run := func(id string) {
+		n.end(n.begin("runs/dw/"+id, "runs/dw", pb.MetadataGraphName, "dw", pb.MetadataGraphID, id), succeeded)
+	}
+	run("mon")
+	n.pass(time.Minute)
+	from := origin.Add(n.now)
+	run("tue")
+	if resp := n.ask(jobs.Query{From: from, Text: "dw"}); resp.Selected != "dw/tue" || len(resp.Runs) != 1 {
+		t.Errorf("selected %q with the runs %v", resp.Selected, resp.Runs)
+	}
+}

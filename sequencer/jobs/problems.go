@@ -1,7 +1,6 @@
 package jobs
 
 import (
-	"strings"
 	"time"
 
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -17,6 +16,3 @@ func BreaksOff(known, end time.Time) bool { return end.Sub(known) > maxSilence }
 func (t *Table) Conclude(known time.Time, brokeOff bool) *pb.ListJobsResponse {
 	return t.answer(known, brokeOff)
 }
-
-// IsStuck reports whether a job's runs are refused or wait behind a run that [Hangs].
-func IsStuck(job *pb.JobSummary) bool { return strings.HasPrefix(job.Text, "stuck") }

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/leasekeeper/lkactor/sequencer/history"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -40,7 +41,7 @@ type Query struct {
 // same time, but not on the number of runs or names. It is not safe for concurrent use.
 type Table struct {
 	query Query
-	text  []byte // in lower case
+	text  []byte // see foldCase
 
 	open   map[sessionKey]*Run
 	latest *Run // that of the previous event, which is often that of the next one too
@@ -48,6 +49,7 @@ type Table struct {
 	rows   map[string]*row
 	tasks  int // in all rows
 
+	hasListed      bool // some row is or was listed
 	runs, failures uint64
 	// forgotten and forgottenFailing count the rows that were dropped. A name may count repeatedly.
 	forgotten, forgottenFailing int
@@ -73,6 +75,7 @@ func (t *Table) openIDs() []sessionKey {
 // A row has the runs of one job that have ended.
 type row struct {
 	name           string
+	isListed       bool // a run ended in the period; a graph's run has a row before that
 	runs, failures uint64
 	failing        bool // no run has made the last failure good
 	last           *Run // never nil, but not known before the first run
@@ -93,7 +96,7 @@ type row struct {
 func NewTable(q Query) *Table {
 	return &Table{
 		query: q,
-		text:  bytes.ToLower([]byte(q.Text)),
+		text:  foldCase([]byte(q.Text)),
 		open:  make(map[sessionKey]*Run),
 		rows:  make(map[string]*row),
 	}
@@ -181,7 +184,13 @@ func (t *Table) closeGap() {
 }
 
 func (t *Table) matches(name []byte) bool {
-	return len(t.text) == 0 || bytes.Contains(bytes.ToLower(name), t.text)
+	return len(t.text) == 0 || bytes.Contains(foldCase(name), t.text)
+}
+
+// foldCase returns text in lower case. It goes through upper case, because some letters have two
+// lower-case forms, such as the Greek sigma.
+func foldCase(text []byte) []byte {
+	return bytes.Map(func(r rune) rune { return unicode.ToLower(unicode.ToUpper(r)) }, text)
 }
 
 // rowName returns the name of the row that a run belongs to. A task is a job of its own if the query
@@ -227,8 +236,7 @@ func (t *Table) finish(r *Run) {
 }
 
 func (t *Table) newRow(name string) *row {
-	isOnlyMatch := len(t.rows) == 0 && t.query.Text != ""
-	job := &row{name: name, last: new(Run), keepsRuns: isOnlyMatch || t.isExact(name)}
+	job := &row{name: name, last: new(Run)}
 	t.rows[name] = job
 	return job
 }
@@ -236,6 +244,12 @@ func (t *Table) newRow(name string) *row {
 func (t *Table) isExact(name string) bool { return name != "" && strings.EqualFold(name, t.query.Text) }
 
 func (t *Table) count(job *row, r *Run, state pb.RunState, isTask bool) {
+	if !job.isListed {
+		mayBeOnlyMatch := !t.hasListed && t.query.Text != ""
+		job.keepsRuns = mayBeOnlyMatch || t.isExact(job.name)
+		job.isListed = true
+		t.hasListed = true
+	}
 	if job.keepsRuns {
 		if len(job.recent) < maxListed {
 			job.recent = append(job.recent, Run{})

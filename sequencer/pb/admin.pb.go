@@ -995,7 +995,9 @@ type JobSummary struct {
 	WaitingCount uint32  `protobuf:"varint,10,opt,name=waiting_count,json=waitingCount,proto3" json:"waiting_count,omitempty"`
 	OldestOpen   *JobRun `protobuf:"bytes,11,opt,name=oldest_open,json=oldestOpen,proto3" json:"oldest_open,omitempty"`
 	// Set for a graph's run.
-	Tasks         *TaskCounts `protobuf:"bytes,12,opt,name=tasks,proto3" json:"tasks,omitempty"`
+	Tasks *TaskCounts `protobuf:"bytes,12,opt,name=tasks,proto3" json:"tasks,omitempty"`
+	// Whether its runs are refused or wait behind a run that hangs.
+	Stuck         bool `protobuf:"varint,13,opt,name=stuck,proto3" json:"stuck,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1112,6 +1114,13 @@ func (x *JobSummary) GetTasks() *TaskCounts {
 		return x.Tasks
 	}
 	return nil
+}
+
+func (x *JobSummary) GetStuck() bool {
+	if x != nil {
+		return x.Stuck
+	}
+	return false
 }
 
 // JobRun is one session of a job.
@@ -2033,7 +2042,7 @@ const file_lkactor_v1_admin_proto_rawDesc = "" +
 	"no_history\x18\b \x01(\bR\tnoHistory\x12\x1b\n" +
 	"\trun_count\x18\t \x01(\x04R\brunCount\x12#\n" +
 	"\rfailure_count\x18\n" +
-	" \x01(\x04R\ffailureCount\"\xf7\x03\n" +
+	" \x01(\x04R\ffailureCount\"\x8d\x04\n" +
 	"\n" +
 	"JobSummary\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12-\n" +
@@ -2049,7 +2058,8 @@ const file_lkactor_v1_admin_proto_rawDesc = "" +
 	" \x01(\rR\fwaitingCount\x123\n" +
 	"\voldest_open\x18\v \x01(\v2\x12.lkactor.v1.JobRunR\n" +
 	"oldestOpen\x12,\n" +
-	"\x05tasks\x18\f \x01(\v2\x16.lkactor.v1.TaskCountsR\x05tasks\"\x8b\x03\n" +
+	"\x05tasks\x18\f \x01(\v2\x16.lkactor.v1.TaskCountsR\x05tasks\x12\x14\n" +
+	"\x05stuck\x18\r \x01(\bR\x05stuck\"\x8b\x03\n" +
 	"\x06JobRun\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\x12*\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x14.lkactor.v1.RunStateR\x05state\x12\x12\n" +

@@ -139,7 +139,7 @@ func isRefusal(err error) bool { return isOverload(err) || retryAfterOf(err) > 0
 // isClientRejected reports whether an endpoint rejected the client without examining the request.
 // That is usually a misconfiguration, but also happens while credentials rotate or a proxy reloads.
 func isClientRejected(err error) bool {
-	return ReasonOf(err) == pb.Reason_REASON_UNAUTHENTICATED || errors.Is(err, errIncompatible)
+	return ReasonOf(err) == pb.Reason_REASON_UNAUTHENTICATED || errors.Is(err, ErrIncompatible)
 }
 
 // isOverload reports whether err comes from a limit on concurrent work. A retry can succeed after

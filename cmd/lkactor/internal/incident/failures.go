@@ -80,7 +80,7 @@ func (w *jobWatch) report(log *trace.Log) *jobReport {
 	brokeOff := !w.flags.remote && !log.EndIsLost && jobs.BreaksOff(log.Last.Wall, end)
 	stuck := make(map[string]*pb.JobSummary)
 	for _, job := range w.all.Answer(log.Last.Wall).Jobs {
-		if jobs.IsStuck(job) {
+		if job.Stuck {
 			stuck[job.Name] = job
 		}
 	}

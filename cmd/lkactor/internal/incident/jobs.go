@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/leasekeeper/lkactor/actors/client/transport"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/progress"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/incident/trace"
@@ -211,6 +212,10 @@ func (f *jobsFlags) askService(
 		}
 		return stream.Err()
 	})
+	if errors.Is(err, transport.ErrIncompatible) { // although it has answered dialService
+		return nil, cli.Exitf(cli.ExitUnavailable, "the server is too old to list jobs\n"+
+			"Upgrade it, or pass its data directory, as in 'lkactor jobs /var/lib/lkactor'.")
+	}
 	if err != nil {
 		return nil, logError(cmd, err)
 	}
