@@ -33,6 +33,20 @@ type Run struct {
 	held []heldLock
 }
 
+// allocateRun returns an empty run whose usual buffers lie next to it, which saves cache misses.
+func allocateRun() *Run {
+	block := new(struct {
+		run                  Run
+		held                 [1]heldLock
+		name, lock, heldName [32]byte
+	})
+	block.held[0].name = block.heldName[:0]
+	block.run.held = block.held[:0]
+	block.run.name = block.name[:0]
+	block.run.lock = block.lock[:0]
+	return &block.run
+}
+
 // facts are what the events have shown about a run.
 type facts struct {
 	known   bool            // there has been an event

@@ -15,6 +15,8 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/leasekeeper/lkactor/sequencer/history"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -59,18 +61,15 @@ type Table struct {
 	pendingGap time.Time // the end of a gap whose repeated events are being read, or zero
 }
 
-// A sessionKey is a session's ID, which is a UUID. Unlike a string, it needs no allocation.
-type sessionKey [36]byte
+// A sessionKey is a hash of a session's ID. A search spends most of its time in the table waiting for
+// memory, and short keys keep the map small. The server chooses the IDs, so nobody can make them
+// collide.
+type sessionKey uint64
 
-func keyOf[T string | []byte](id T) (key sessionKey) {
-	copy(key[:], id)
-	return key
-}
+func keyOf[T string | []byte](id T) sessionKey { return sessionKey(xxhash.Sum64([]byte(id))) }
 
 // openIDs returns the keys of t.open in a fixed order.
-func (t *Table) openIDs() []sessionKey {
-	return slices.SortedFunc(maps.Keys(t.open), func(a, b sessionKey) int { return bytes.Compare(a[:], b[:]) })
-}
+func (t *Table) openIDs() []sessionKey { return slices.Sorted(maps.Keys(t.open)) }
 
 // A row has the runs of one job that have ended.
 type row struct {
@@ -141,7 +140,7 @@ func (t *Table) isAfterPeriod(at time.Time) bool { return !t.query.To.IsZero() &
 
 func (t *Table) newRun() *Run {
 	if len(t.spare) == 0 {
-		return new(Run)
+		return allocateRun()
 	}
 	r := t.spare[len(t.spare)-1]
 	t.spare = t.spare[:len(t.spare)-1]
@@ -236,7 +235,7 @@ func (t *Table) finish(r *Run) {
 }
 
 func (t *Table) newRow(name string) *row {
-	job := &row{name: name, last: new(Run)}
+	job := &row{name: name, last: allocateRun()}
 	t.rows[name] = job
 	return job
 }
