@@ -212,11 +212,16 @@ func (e *entry) text(s *pb.JobSummary, abandoned bool) string {
 	if s.WaitingCount > 0 {
 		open = append(open, fmt.Sprintf("%d still waiting", s.WaitingCount))
 	}
+	hasLostLease := false
 	if s.RunCount == 1 && s.OldestOpen != nil {
 		open = []string{s.OldestOpen.Text}
+		open[0], hasLostLease = strings.CutSuffix(open[0], despiteLoss)
 	}
 	if len(open) > 0 && abandoned {
 		open[len(open)-1] += " when the history broke off"
+	}
+	if hasLostLease {
+		open[0] += despiteLoss
 	}
 	if len(open) > 0 {
 		parts = append(parts, strings.Join(open, ", "))

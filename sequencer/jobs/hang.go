@@ -68,7 +68,7 @@ func (t *Table) obstacle(r *Run, byLock map[string]holder, now time.Time) (text 
 	if !isHeld || r.request != queued && !wasRefused {
 		return "", false
 	}
-	var longest time.Duration
+	longest := t.unselected[string(h.run.name)]
 	if job := t.rows[string(h.run.name)]; job != nil {
 		longest = job.longest
 	}

@@ -249,3 +249,46 @@ func TestGraphBeforeThePeriodDoesNotHideRuns(t *testing.T) {
 		t.Errorf("selected %q with the runs %v", resp.Selected, resp.Runs)
 	}
 }
+
+func TestWaitForASecondLockIsNoWork(t *testing.T) {
+	n := newNight(t)
+	other := n.begin("other", "B")
+	id := n.acquire(n.begin("job", "A"), &pb.AcquireRequest{Lock: "B"})
+	n.pass(time.Minute)
+	n.end(other, succeeded)
+	n.end(id, succeeded)
+	job := n.ask(jobs.Query{Text: "job"}).Jobs[0]
+	run := job.LastRun
+	if run.Waited.AsDuration() != 61*time.Second || run.Worked.AsDuration() != time.Second ||
+		!job.LastSuccess.AsTime().Equal(origin.Add(n.now)) {
+		t.Errorf("got %v", job)
+	}
+}
+
+func TestShortJobHangsSooner(t *testing.T) {
+	n := newNight(t)
+	n.end(n.begin("short", "L"), succeeded)
+	n.begin("short", "L")
+	n.begin("queued", "L")
+	n.pass(2 * time.Minute)
+	checkRows(t, n.ask(jobs.Query{Text: "queued"}),
+		`queued FAILING 0/1: stuck; still waiting for "L"; "short" has held "L" for 2m0s`)
+}
+
+func TestForgottenFailuresAreCounted(t *testing.T) {
+	table := jobs.NewTable(jobs.Query{})
+	for i := range 11_000 {
+		table.Add(&pb.Event{
+			Type: pb.EventType_EVENT_TYPE_SESSION_ENDED, Cause: pb.Cause_CAUSE_SESSION_CLOSED, Outcome: failed,
+			Time: timestamppb.New(origin), Session: &pb.SessionInfo{Id: "id", Name: fmt.Sprint("job-", i)},
+		})
+	}
+	checkLimit(t, table.Answer(origin), "up to 10000 more jobs are left out, up to 10000 of them failing")
+}
+
+func TestHistoryBreaksOffAfterARevocation(t *testing.T) {
+	n := newNight(t)
+	n.revoke(n.begin("job", "L"), false)
+	checkRows(t, n.search(jobs.Search{Now: origin.Add(time.Hour)}, access.Local()),
+		"job FAILING 0/1: still running when the history broke off, although its lease was revoked or lost")
+}

@@ -14,6 +14,8 @@ const (
 	exitLocked = 75
 	// reactionTime is how soon after the end of its wait a job fails, if that was the reason.
 	reactionTime = time.Second
+	// despiteLoss ends the text of a run that has outlived a lease.
+	despiteLoss = ", although its lease was revoked or lost"
 )
 
 // state returns the first state that applies.
@@ -109,7 +111,7 @@ func (r *Run) text(state pb.RunState) string {
 		return "still waiting for " + lock
 	case pb.RunState_RUN_STATE_RUNNING:
 		if r.revoked || r.lost {
-			return "still running, although its lease was revoked or lost"
+			return "still running" + despiteLoss
 		}
 		return "still running"
 	case pb.RunState_RUN_STATE_SUCCEEDED:

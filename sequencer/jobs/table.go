@@ -51,6 +51,9 @@ type Table struct {
 	rows   map[string]*row
 	tasks  int // in all rows
 
+	// unselected has the longest work of the jobs without a row, which may hold up those with one.
+	unselected map[string]time.Duration
+
 	hasListed      bool // some row is or was listed
 	runs, failures uint64
 	// forgotten and forgottenFailing count the rows that were dropped. A name may count repeatedly.
@@ -94,10 +97,11 @@ type row struct {
 // NewTable returns an empty table.
 func NewTable(q Query) *Table {
 	return &Table{
-		query: q,
-		text:  foldCase([]byte(q.Text)),
-		open:  make(map[sessionKey]*Run),
-		rows:  make(map[string]*row),
+		query:      q,
+		text:       foldCase([]byte(q.Text)),
+		open:       make(map[sessionKey]*Run),
+		rows:       make(map[string]*row),
+		unselected: make(map[string]time.Duration),
 	}
 }
 
@@ -214,6 +218,7 @@ func (t *Table) finish(r *Run) {
 	job := t.rows[string(name)]
 	if job == nil {
 		if !t.matches(name) {
+			t.noteUnselected(r)
 			return
 		}
 		job = t.newRow(string(name))
@@ -231,6 +236,14 @@ func (t *Table) finish(r *Run) {
 	}
 	if len(t.rows) > maxNames || t.tasks > maxTasks {
 		t.forget()
+	}
+}
+
+func (t *Table) noteUnselected(r *Run) {
+	longest, isKnown := t.unselected[string(r.name)]
+	work := r.workTime(r.ended)
+	if work > longest && (isKnown || len(t.unselected) < maxNames) && r.makesGood(r.state()) {
+		t.unselected[string(r.name)] = work
 	}
 }
 
