@@ -151,6 +151,12 @@ func TestConsoleSearchesJobsOnlyWhenAsked(t *testing.T) {
 	front.status.Store(http.StatusBadGateway)
 	p.click("button", "Refresh")
 	p.awaitText("main", "Cannot search the jobs")
+
+	const notes = `import("./console/ui/jobs.js").then(({ searchNotes }) =>
+		searchNotes({ answer: { provisional: true, limits: [] } }, "None").flat().filter(Boolean).length)`
+	if got := p.eval(notes); got != "1" {
+		t.Errorf("an incomplete answer has %s notes, want only the one that says so", got)
+	}
 }
 
 func TestConsoleTellsTheNextUserNothingAboutOtherJobs(t *testing.T) {
@@ -173,6 +179,13 @@ func TestConsoleTellsTheNextUserNothingAboutOtherJobs(t *testing.T) {
 	p.visit("#/jobs")
 	p.awaitText("tbody", "team/report failing")
 	p.wantCount("tbody tr", 1)
+
+	// The page's clock stops, so that only the change of user can cause another search.
+	p.eval(`(performance.now = () => 0, true)`)
+	p.click("button", "Sign out")
+	p.signIn("viewer:other/")
+	p.awaitText("main", "Refresh")
+	p.wantCount("tbody tr", 0)
 }
 
 func TestConsoleLeadsFromAGraphsRunToItsTasks(t *testing.T) {
