@@ -271,8 +271,9 @@ func TestShortJobHangsSooner(t *testing.T) {
 	n.begin("short", "L")
 	n.begin("queued", "L")
 	n.pass(2 * time.Minute)
-	checkRows(t, n.ask(jobs.Query{Text: "queued"}),
-		`queued FAILING 0/1: stuck; still waiting for "L"; "short" has held "L" for 2m0s`)
+	const want = `queued FAILING 0/1: stuck; still waiting for "L"; "short" has held "L" for 2m0s`
+	checkRows(t, n.ask(jobs.Query{Text: "queued"}), want)
+	checkRows(t, n.ask(jobs.Query{}), want, "short ACTIVE 0/2: succeeded; 1 still running")
 }
 
 func TestForgottenFailuresAreCounted(t *testing.T) {
