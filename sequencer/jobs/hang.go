@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 // This file finds the jobs that are stuck behind a run that hangs. A refusal or a wait is no
@@ -52,7 +54,7 @@ func (t *Table) findObstacle(e *entry, byLock map[string]holder, now time.Time) 
 			return
 		case r.refusing != nil:
 			e.obstacle, e.stuck = r.refusal()
-		case r.request == queued && e.isOwn(r):
+		case r.request == queued && e.isOwn(r) && r.label(pb.MetadataStandby) == "":
 			if text, hangs := t.obstacle(r, byLock, now); hangs {
 				e.obstacle = text
 				e.stuck = true

@@ -105,6 +105,14 @@ func TestRunsBehindOneThatHangs(t *testing.T) {
 	checkRows(t, n.ask(late), `queued FAILING 0/1: stuck; still waiting for "L"; "export" has held "L" for 1h59m`)
 }
 
+func TestStandbyIsNotStuck(t *testing.T) {
+	n := newNight(t)
+	n.begin("leader", "L", pb.MetadataStandby, "true")
+	n.begin("standby", "L", pb.MetadataStandby, "true")
+	n.pass(3 * time.Hour)
+	checkRows(t, n.ask(jobs.Query{Text: "standby"}), `standby ACTIVE 0/1: still waiting for "L"`)
+}
+
 func TestHangs(t *testing.T) {
 	const m = time.Minute
 	for longest, limit := range map[time.Duration]time.Duration{0: 60 * m, time.Second: m, m: 10 * m, 20 * m: 60 * m, 90 * m: 180 * m} {

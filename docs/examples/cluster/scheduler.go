@@ -120,6 +120,7 @@ func (s *standby) Receive(ctx actor.Context) {
 		if !s.stopping {
 			locks := []client.Claim{client.Lock("monitor")}
 			task := job.Task{Name: "monitor@" + *self, Locks: locks, Actor: s.monitor}
+			task.Metadata = map[string]string{"lkactor.standby": "true"} // its long wait is no problem
 			ctx.Spawn(job.Props(s.locks, task))
 		}
 	case *job.Done: // the monitor has stopped or lost its lease, so queue again after a pause

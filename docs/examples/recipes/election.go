@@ -22,7 +22,7 @@ func Campaign(ctx context.Context, c *client.Client, lock, address string,
 	candidate := client.Job{
 		Name:        "candidate",
 		Locks:       []client.Claim{client.Lock(lock)},
-		Metadata:    map[string]string{"address": address},
+		Metadata:    map[string]string{"address": address, "lkactor.standby": "true"},
 		WaitContext: ctx, // a candidate that withdraws has not failed
 	}
 	_, err := c.Run(ctx, candidate, func(term context.Context, g *client.Group) error {
