@@ -235,11 +235,8 @@ func TestJobsNeedFewRequests(t *testing.T) {
 	})
 }
 
-// A task is nested in its run's job. If it has to wait, it needs two more requests than a job, to
-// make sure that it is not waiting for the run: a first poll that returns immediately, and a lookup
-// of the run's session.
 func TestDAGNeedsFewRequests(t *testing.T) {
-	checkRequestsPerJob(t, 5.4, func(t *testing.T, s *service, dag []*dagJob) {
+	checkRequestsPerJob(t, 3.4, func(t *testing.T, s *service, dag []*dagJob) {
 		runDAG(t, s.clients[0], dag, new(totals))
 	})
 }

@@ -45,15 +45,24 @@ func withEnclosingSession(ctx context.Context, s *Session) context.Context {
 }
 
 // enclosingSessions returns the IDs of the sessions that wait for the caller, with the innermost
-// last. It leaves out the caller's own session, which may be nil.
-func (c *Client) enclosingSessions(ctx context.Context, own *Session) []string {
+// last. Of the sessions in this process, it returns only those for which include is true.
+func (c *Client) enclosingSessions(ctx context.Context, include func(*Session) bool) []string {
 	ids := slices.Clip(c.parents)
 	for _, other := range sessionsIn(ctx) {
-		if other != own {
+		if include(other) {
 			ids = append(ids, other.id)
 		}
 	}
 	return ids
+}
+
+// possibleBlockers returns the enclosing sessions that may hold a lock of a. The leases of those in
+// this process are known, which spares a graph's tasks two requests each.
+func (s *Session) possibleBlockers(ctx context.Context, a *acquisition) []string {
+	return s.client.enclosingSessions(ctx, func(other *Session) bool {
+		holds := func(c Claim) bool { return other.heldMode(c.lock) != pb.Mode_MODE_UNSPECIFIED }
+		return other != s && slices.ContainsFunc(a.claims, holds)
+	})
 }
 
 // withParents returns metadata with the innermost of the given sessions as [pb.MetadataParents], as
