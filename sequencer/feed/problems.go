@@ -104,8 +104,8 @@ type forcedLease struct {
 	user  string
 }
 
-// supersede reports whether p revokes a lease that the same user then ended by force, as a forced
-// RevokeSession does. It must be called for each problem, newest first.
+// supersede reports whether p revokes a lease that the same user then ended by force, as the
+// forced revocation of a session does. It must be called for each problem, newest first.
 func (f forcedLeases) supersede(p *problem) bool {
 	if p.Cause != lease.CauseRevoked || p.Detail == nil {
 		return false

@@ -1,5 +1,6 @@
-// Package jobs tells how jobs went. It is the only place that decides how a run has ended, whether
-// that is a failure, and whether a later run has made it good.
+// Package jobs is the part of the engine that tells how jobs went. It is the only place that decides
+// how a run has ended, whether that is a failure, and whether a later run has made it good. The
+// package is plumbing, with no compatibility promise.
 //
 // A run is one session, and a job is the runs that share a name. [Judge] and [Run] describe one run.
 // A [Table] turns the events of a period into one row for each job, and [Search] fills one from a
