@@ -59,7 +59,8 @@ func TestAnyRoleMayReadItsPartOfTheHistory(t *testing.T) {
 		for _, role := range []string{"viewer:team/", "user:team/", "admin:team/"} {
 			for req, findsHolder := range map[string]bool{
 				`{}`: true, `{"lock": "team/a"}`: true, `{"client": "holder"}`: true,
-				`{"client": "HIDDEN"}`: false, `{"problems": true}`: false,
+				`{"problems": true}`:   true, // a lease that lasts may hang
+				`{"client": "HIDDEN"}`: false,
 			} {
 				body := h.as(role).call(readHistory, "%s", req).ok().body
 				if strings.Contains(body, "HIDDEN") || strings.Contains(body, "holder") != findsHolder {

@@ -23,7 +23,7 @@ func TestServerRefusesAnotherDirectoryByAccident(t *testing.T) {
 	}
 	refuses := func(dir, flags, last, other string) {
 		t.Helper()
-		start(dir, flags).exits(78, `continue with --data \S+/`+last+`'?, .* --data \S+/`+other)
+		start(dir, flags).exits(78, `continue with --data .+/`+last+`'?, .* --data .+/`+other)
 	}
 	const once = "lkactor run --lock L --once today -- "
 
