@@ -9,8 +9,8 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"github.com/spf13/cobra"
 	"golang.org/x/text/width"
 	"google.golang.org/protobuf/encoding/protojson"

@@ -8,8 +8,8 @@ import (
 	"os"
 	"runtime/debug"
 
+	"encoding/json/jsontext"
 	"github.com/asynkron/protoactor-go/actor"
-	"github.com/go-json-experiment/json/jsontext"
 	"github.com/spf13/cobra"
 
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"

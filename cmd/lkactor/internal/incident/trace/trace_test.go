@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"encoding/json/v2"
 	"github.com/cockroachdb/datadriven"
-	"github.com/go-json-experiment/json"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 	"github.com/leasekeeper/lkactor/sequencer/oplog"
