@@ -19,7 +19,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 40
     container:
-      image: golang:1.26-bookworm # .ci/run installs Debian packages
+      image: golang:1.27-bookworm # .ci/run installs Debian packages
       options: --privileged --init # the integration tests create namespaces and containers
     steps:
       - uses: actions/checkout@v4

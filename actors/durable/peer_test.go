@@ -407,7 +407,7 @@ func TestPeerHeaderTableStaysEmpty(t *testing.T) {
 		used, err := http2test.UsesHeaderTable(conn)
 		must(t, err)
 		if used {
-			t.Error("the table has entries, so any peer can crash Go 1.26.8 (GO-2026-6617)")
+			t.Error("the table has entries, so any peer can crash an unpatched Go (GO-2026-6617)")
 		}
 	})
 }

@@ -167,9 +167,9 @@ func (s *Server) httpServer(handler http.Handler) *http.Server {
 			MaxReceiveBufferPerConnection: maxUnreadBytes,
 			WriteByteTimeout:              writeTimeout,
 			MaxReadFrameSize:              maxFrameBytes,
-			// Keep the table of compressed headers empty; zero would select the default size. In
-			// Go 1.26.8, any client can crash the process by resizing a table that has entries
-			// (GO-2026-6617).
+			// Keep the table of compressed headers empty; zero would select the default size. If Go
+			// lacks the fix for GO-2026-6617, any client can crash the process by resizing a table
+			// that has entries.
 			MaxEncoderHeaderTableSize: 1,
 		},
 	}

@@ -264,6 +264,6 @@ func TestHeaderTableStaysEmpty(t *testing.T) {
 	used, err := http2test.UsesHeaderTable(conn)
 	check(t, err)
 	if used {
-		t.Error("the table has entries, so any client can crash Go 1.26.8 (GO-2026-6617)")
+		t.Error("the table has entries, so any client can crash an unpatched Go (GO-2026-6617)")
 	}
 }

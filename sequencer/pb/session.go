@@ -25,8 +25,8 @@ const (
 // and only let the service explain a wait.
 const MetadataParents = "lkactor.parents"
 
-// MetadataStandby, with any value, marks a job that is meant to wait for as long as another job holds
-// its lock, such as a candidate for leader. It then does not count as stuck.
+// MetadataStandby marks a job that is meant to wait for as long as another job holds its lock, such
+// as a candidate for leader. With any value, the job does not count as stuck.
 const MetadataStandby = "lkactor.standby"
 
 // MetadataUnsent marks a session that stands for that many jobs with its name, each of which gave up

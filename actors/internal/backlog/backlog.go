@@ -77,7 +77,7 @@ const (
 // limit, because each entry belongs to a blocked goroutine or to one of that goroutine's locks.
 type Backlog struct {
 	// mu is a channel that serves as a mutex. If tens of thousands of goroutines wait for a
-	// sync.Mutex, the garbage collector of Go 1.26 pauses for seconds.
+	// sync.Mutex, the garbage collector can pause for seconds.
 	mu chan struct{}
 	// waiting counts the calls of Job.Wait in progress. It is the only field that mu does not guard.
 	waiting atomic.Int64

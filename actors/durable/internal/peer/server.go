@@ -86,7 +86,7 @@ func Listen(address string, config Config) (*Server, error) {
 			MaxReceiveBufferPerStream:     maxUnreadBytes / 2,
 			SendPingTimeout:               4 * config.Timeout,
 			PingTimeout:                   4 * config.Timeout,
-			// As on the clients' port, an empty table cannot be used to crash Go 1.26.8 (GO-2026-6617).
+			// As on the clients' port, an empty table cannot be used to crash the process (GO-2026-6617).
 			MaxEncoderHeaderTableSize: 1,
 		},
 	}
