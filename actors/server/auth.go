@@ -107,6 +107,10 @@ func (s *Server) rejectAnonymous(w http.ResponseWriter, r *http.Request, err *pb
 func (s *Server) routes(open, protected *http.ServeMux) http.Handler {
 	authenticated := s.authenticated(protected)
 	return s.sameOrigin(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == pb.WebSocketPath {
+			s.serveWebSocket(w, r)
+			return
+		}
 		if !strings.HasPrefix(r.URL.Path, "/lkactor.") { // skip the lookup for RPCs
 			if h, pattern := open.Handler(r); pattern != "" {
 				s.conns.serveAnonymous(w, r, func() { h.ServeHTTP(w, r) })

@@ -51,12 +51,13 @@ func newConns() *conns {
 }
 
 type conn struct {
-	socket  net.Conn                  // below TLS, so that Close does not block
-	owner   atomic.Pointer[userUsage] // nil while the connection is anonymous, and once it is closed
-	timer   *time.Timer               // calls expire
-	calls   gauge.Gauge               // the authenticated calls in progress
-	streams gauge.Gauge               // 1 while an unauthenticated request is in progress
-	element *list.Element             // in conns.anonymous, or nil; guarded by conns.mu
+	accepted net.Conn                  // the key in conns.open
+	socket   net.Conn                  // below TLS, so that Close does not block
+	owner    atomic.Pointer[userUsage] // nil while the connection is anonymous, and once it is closed
+	timer    *time.Timer               // calls expire
+	calls    gauge.Gauge               // the authenticated calls in progress
+	streams  gauge.Gauge               // 1 while an unauthenticated request is in progress
+	element  *list.Element             // in conns.anonymous, or nil; guarded by conns.mu
 }
 
 // expire closes the connection, unless it has an owner and is in use.
@@ -78,9 +79,15 @@ func (c *conn) endCall() {
 
 type connKey struct{}
 
+// connOf returns the connection on which r has arrived, or nil.
+func connOf(r *http.Request) *conn {
+	c, _ := r.Context().Value(connKey{}).(*conn)
+	return c
+}
+
 // accept implements [http.Server.ConnContext].
 func (cs *conns) accept(ctx context.Context, nc net.Conn) context.Context {
-	c := &conn{socket: socketOf(nc)}
+	c := &conn{accepted: nc, socket: socketOf(nc)}
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	if cs.anonymous.Len() == cs.maxAnonymous {
@@ -109,6 +116,15 @@ func (cs *conns) update(nc net.Conn, state http.ConnState) {
 			owner.conns.Add(-1)
 			c.timer.Stop()
 		}
+	}
+}
+
+// closeAll closes all connections, including the WebSockets, which net/http does not track.
+func (cs *conns) closeAll() {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	for _, c := range cs.open {
+		c.socket.Close()
 	}
 }
 
@@ -153,8 +169,7 @@ func (cs *conns) adopt(c *conn, owner *userUsage, limit int) error {
 // resets the stream instead. It then also closes the connection, unless authenticated requests have
 // used that connection too, as happens behind a proxy.
 func (cs *conns) serveAnonymous(w http.ResponseWriter, r *http.Request, respond func()) {
-	c, _ := r.Context().Value(connKey{}).(*conn)
-	if c != nil {
+	if c := connOf(r); c != nil {
 		streams := cs.admitAnonymous(c)
 		if streams == nil {
 			if c.owner.Load() == nil {

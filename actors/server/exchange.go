@@ -8,24 +8,27 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/server/internal/gauge"
 	"github.com/leasekeeper/lkactor/actors/server/internal/memory"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// An exchange is an authenticated HTTP request. It has the user, and counts what the request
-// occupies against that user's limits. Handlers get it from their context. It is valid until the
-// handler returns.
+// An exchange is an authenticated HTTP request, or a message on a WebSocket. It has the user, and
+// counts what the request occupies against that user's limits. Handlers get it from their context.
+// It is valid until the handler returns.
 type exchange struct {
 	*access.User
 	server   *Server
 	request  *http.Request
-	response *http.ResponseController
+	response *http.ResponseController // nil on a WebSocket
+	conn     *conn
 
 	userName string // immutable, unlike User, so any goroutine may read it
 	class    callClass
 	usage    *userUsage
 	quota    access.Quota
+	calls    *gauge.Gauge  // that counts this call, or nil
 	buffer   memory.Buffer // the request, and the response that is being sent
 	body     bytes.Reader
 	bodyRead bool
@@ -42,67 +45,79 @@ func exchangeOf(ctx context.Context) *exchange { return ctx.Value(exchangeKey{})
 // an exchange to the context of the rest.
 func (s *Server) authenticated(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		user, err := s.authenticate(r)
+		x, err := s.beginExchange(r, callClasses()[r.URL.Path])
 		if err != nil {
 			s.rejectAnonymous(w, r, err)
 			return
 		}
-		x := &exchange{
-			User:     user,
-			server:   s,
-			request:  r,
-			response: http.NewResponseController(w),
-			userName: user.Name,
-			usage:    s.usageOf(user.Name),
-			quota:    access.WithDefaults(user.Quota, s.engine.Quota()),
-			class:    callClasses()[r.URL.Path],
-		}
-
-		quota := &x.quota
-		c := r.Context().Value(connKey{}).(*conn)
-		c.startCall()
-		defer c.endCall()
-		if err := s.conns.adopt(c, x.usage, connLimit(x.quota)); err != nil {
+		defer x.end()
+		x.response = http.NewResponseController(w)
+		if err := s.conns.adopt(x.conn, x.usage, connLimit(x.quota)); err != nil {
 			// Close this connection, but serve the call first, because it may be a keepalive.
 			w.Header().Set("Connection", "close")
 			x.closing = true
 			if err == errMemberFull {
-				s.engine.RecordRejection(user.Name, errNoFiles(s.conns.maxOwned))
+				s.engine.RecordRejection(x.userName, errNoFiles(s.conns.maxOwned))
 			}
 		}
 
-		// Each class of call has its own count, so other calls cannot crowd out keepalives. A batch or an
-		// acquire may be parked once for each session.
-		calls := &x.usage.calls[x.class]
-		limit := quota.InFlight + quota.Watches
-		if x.class == mixedCall {
-			limit += quota.Sessions // for parked polls
-		}
-		admitted := calls.TryAdd(1, limit)
-		if !admitted {
-			calls = &x.usage.excessCalls
-			if !calls.TryAdd(1, maxExcessCalls) {
-				panic(http.ErrAbortHandler)
-			}
-		}
-		defer calls.Add(-1)
-
-		if admitted {
-			x.serve(w, next)
-		} else {
-			rejection := x.reject(access.OverloadError("calls", limit))
-			writeError(w, r, rejection)
+		if err := x.serve(func(ctx context.Context) { next.ServeHTTP(w, r.WithContext(ctx)) }); err != nil {
+			writeError(w, r, err)
 		}
 		x.slowDown()
 		finishStream(w, r)
 	})
 }
 
-func (x *exchange) serve(w http.ResponseWriter, handler http.Handler) {
+// beginExchange authenticates r. Unless it fails, the caller must call end.
+func (s *Server) beginExchange(r *http.Request, class callClass) (*exchange, *pb.Error) {
+	user, err := s.authenticate(r)
+	if err != nil {
+		return nil, err
+	}
+	x := &exchange{
+		User:     user,
+		server:   s,
+		request:  r,
+		conn:     connOf(r),
+		userName: user.Name,
+		usage:    s.usageOf(user.Name),
+		quota:    access.WithDefaults(user.Quota, s.engine.Quota()),
+		class:    class,
+	}
+	x.conn.startCall()
+	return x, nil
+}
+
+func (x *exchange) end() {
+	if x.calls != nil {
+		x.calls.Add(-1)
+	}
+	x.conn.endCall()
+}
+
+// serve calls handle with a context that has x, or returns an error if the user has too many calls.
+// The call counts until end.
+func (x *exchange) serve(handle func(context.Context)) *pb.Error {
+	// Each class of call has its own count, so other calls cannot crowd out keepalives. A batch or an
+	// acquire may be parked once for each session.
+	limit := x.quota.InFlight + x.quota.Watches
+	if x.class == mixedCall {
+		limit += x.quota.Sessions // for parked polls
+	}
+	if !x.usage.calls[x.class].TryAdd(1, limit) {
+		if !x.usage.excessCalls.TryAdd(1, maxExcessCalls) {
+			panic(http.ErrAbortHandler)
+		}
+		x.calls = &x.usage.excessCalls
+		return x.reject(access.OverloadError("calls", limit))
+	}
+	x.calls = &x.usage.calls[x.class]
+
 	x.buffer = x.usage.memory.NewBuffer(x.quota)
 	defer x.buffer.Release()
-	ctx := context.WithValue(x.request.Context(), exchangeKey{}, x)
-	handler.ServeHTTP(w, x.request.WithContext(ctx))
+	handle(context.WithValue(x.request.Context(), exchangeKey{}, x))
+	return nil
 }
 
 // startWatch counts a long-lived stream against the user's quota until the caller calls end.

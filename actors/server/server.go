@@ -12,11 +12,13 @@ import (
 	"context"
 	"log"
 	"log/slog"
+	"math"
 	"net"
 	"net/http"
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
 	"golang.org/x/sync/singleflight"
 
 	"github.com/leasekeeper/lkactor/actors"
@@ -105,6 +107,8 @@ type Server struct {
 	usage    sync.Map           // of *userUsage, by user name
 	warnings *slog.Logger       // throttled; see warningBurst
 	recovery singleflight.Group // see backoff
+	// Each WebSocket holds one unit of webSockets, so that Shutdown can wait by taking them all.
+	webSockets *semaphore.Weighted
 
 	stopping context.Context // canceled by Shutdown and Close
 	stop     context.CancelFunc
@@ -123,6 +127,7 @@ func New(engine *actors.Engine, config Config) *Server {
 	s.member, _ = s.engine.Journal().(sequencer.MemberJournal)
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.conns = newConns()
+	s.webSockets = semaphore.NewWeighted(math.MaxInt64)
 	s.warnings = throttle.Logger(config.Logger,
 		throttle.Config{Level: slog.LevelWarn, Burst: warningBurst, Interval: warningInterval})
 
@@ -187,12 +192,14 @@ func (s *Server) Serve(l net.Listener) error {
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.stop()
 	shutdownErr := s.http.Shutdown(ctx)
+	socketErr := s.awaitWebSockets(ctx)
 	closeErr := s.Close()
-	return cmp.Or(shutdownErr, closeErr)
+	return cmp.Or(shutdownErr, socketErr, closeErr)
 }
 
 // Close closes all listeners and connections immediately.
 func (s *Server) Close() error {
 	s.stop()
+	defer s.conns.closeAll()
 	return s.http.Close()
 }

@@ -31,6 +31,7 @@ const (
 	maxWork       = 100 * time.Millisecond // the length of a short job
 	maxPause      = time.Second            // between the jobs of one worker
 	maxStorePause = 400 * time.Millisecond
+	maxBusyPause  = 100 * time.Millisecond
 	// soakSlowdown stretches the pauses after the first minute, so that a long run needs little
 	// CPU.
 	soakSlowdown = 3
@@ -106,6 +107,19 @@ func startWorkload(ctx context.Context, binary string, cluster *harness.Cluster,
 		// This client never fails over, so it keeps asking a former leader.
 		pinned := &jsonClient{endpoints: endpoints[:1]}
 		w.repeat(ctx, maxStorePause, func() { w.useStore(ctx, pinned) })
+	}
+
+	// These clients make one request after another, quickly enough to use a WebSocket.
+	for range 2 {
+		busy, err := client.Dial(ctx, client.Config{Endpoints: cluster.Endpoints(0)})
+		if err != nil {
+			stop()
+			return nil, err
+		}
+		clients = append(clients, busy)
+		c := jobClient{"busy Go", harness.GoJobs(busy)}
+		h.recordProgress(c.name, 0)
+		w.repeat(ctx, maxBusyPause, func() { w.job(ctx, c, fmt.Sprint("busy/", int(w.now()/epoch)), harness.DefaultTTL, 0) })
 	}
 	return stop, nil
 }

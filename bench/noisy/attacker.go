@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
+	"github.com/coder/websocket"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
@@ -248,6 +249,26 @@ func (a *attacker) occupy(conns int, use func(net.Conn)) {
 		a.count(errDropped)
 		time.Sleep(redialDelay)
 	})
+}
+
+// repeatOnWebSocket opens a WebSocket, and repeats an encoded request until the socket fails.
+func (a *attacker) repeatOnWebSocket(endpoint string, request []byte) {
+	ctx := context.Background()
+	header := http.Header{"Authorization": {"Bearer " + attackerKey}}
+	ws, _, err := websocket.Dial(ctx, "http://"+endpoint+pb.WebSocketPath, &websocket.DialOptions{HTTPClient: a.http, HTTPHeader: header})
+	if err != nil {
+		return
+	}
+	defer ws.CloseNow()
+	for ws.Write(ctx, websocket.MessageBinary, request) == nil {
+		_, data, err := ws.Read(ctx)
+		if err != nil {
+			return
+		}
+		resp := new(pb.Response)
+		check(proto.Unmarshal(data, resp))
+		a.count(resp.GetError())
+	}
 }
 
 // send makes a request and counts its outcomes.

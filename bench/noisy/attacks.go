@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -62,6 +63,7 @@ var attacks = []attack{
 	{"watches", watchFlood, reachedQuota},
 	{"slow-readers", slowReaders, served},
 	{"unary", unaryFlood, served},
+	{"websockets", webSocketFlood, served},
 	{"slow-bodies", slowBodies("Authorization: Bearer " + attackerKey + "\r\n"), served},
 	{"anonymous-bodies", slowBodies(""), served},
 	{"anonymous-idle", idleConns, served},
@@ -322,6 +324,18 @@ func slowReaders(a *attacker) {
 func unaryFlood(a *attacker) {
 	id := a.openSessions(1)[0]
 	a.flood(manyConns/4, jsonCall("KeepAlive", &pb.KeepAliveRequest{SessionId: id}))
+}
+
+// webSocketFlood sends the same requests as unaryFlood, but on WebSockets.
+func webSocketFlood(a *attacker) {
+	id := a.openSessions(1)[0]
+	request, err := proto.Marshal(&pb.Request{Op: &pb.Request_KeepAlive{KeepAlive: &pb.KeepAliveRequest{SessionId: id}}})
+	check(err)
+	a.spawn(manyConns/4, func(endpoint string, _, _ int) {
+		a.repeatOnWebSocket(endpoint, request)
+		a.count(errDropped)
+		time.Sleep(redialDelay)
+	})
 }
 
 // slowBodies sends all but the last byte of the largest body, with the given extra header lines.

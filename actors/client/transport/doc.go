@@ -6,6 +6,9 @@
 // to decide in which queue it waits, and whether it may be repeated or parked. The service parks a
 // request by holding it as a long poll, as it does with an acquire that waits for its lock.
 //
+// Concurrent requests share a Batch call; see batcher. A busy client sends those that come one at a
+// time on a WebSocket; see shortcut.
+//
 // # Choosing a member
 //
 // A member can freeze without closing its connections, and a keepalive cannot wait for that to time

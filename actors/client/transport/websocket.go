@@ -1,0 +1,137 @@
+package transport
+
+import (
+	"context"
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"github.com/coder/websocket"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/leasekeeper/lkactor/actors/internal/timing"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+const (
+	// A client is busy if busyCalls of its requests have succeeded in a row, within busyTime.
+	busyCalls = 8
+	busyTime  = time.Second
+	// redialAfter is the least time between two dials of a WebSocket. It limits the cost of a proxy
+	// that refuses them, and of callers whose timeouts keep closing them.
+	redialAfter = 10 * time.Second
+)
+
+// A shortcut sends the requests of sessions that come one at a time, and so share no batch. An HTTP
+// call costs both sides more than the operation that it carries, so the shortcut opens a WebSocket
+// once the client is busy.
+//
+// No request waits for the WebSocket or depends on it. It is dialed in the background, and a request
+// that it leaves unanswered is repeated as an ordinary call, which is safe because these requests
+// are idempotent.
+type shortcut struct {
+	conn    *conn
+	running atomic.Bool            // a goroutine is in run
+	socket  atomic.Pointer[socket] // nil unless one is open
+
+	// These belong to the caller of roundTrip.
+	calls int // that have succeeded over HTTP since began
+	began time.Time
+}
+
+type socket struct {
+	*websocket.Conn
+	close context.CancelFunc // does not block
+	idle  *time.Timer        // calls close
+}
+
+// roundTrip sends a request of size bytes. Calls must not overlap.
+func (s *shortcut) roundTrip(ctx context.Context, req *pb.Request, size int) (*pb.Response, error) {
+	if socket := s.socket.Load(); socket != nil && size <= pb.MaxWebSocketRequest {
+		resp, err := socket.roundTrip(ctx, req)
+		// Behind a load balancer, only a new call can get away from a member that has no leader.
+		if rejection := resp.GetError(); err != nil || rejection != nil && needsFailover(rejection) {
+			s.socket.CompareAndSwap(socket, nil)
+			socket.close()
+		}
+		if err == nil {
+			return resp, nil
+		}
+	}
+
+	resp, err := s.conn.unary(ctx, req)
+	if now := time.Now(); err != nil || now.Sub(s.began) > busyTime {
+		s.calls, s.began = 0, now
+	}
+	if err == nil {
+		s.calls++
+	}
+	if s.calls >= busyCalls && s.running.CompareAndSwap(false, true) {
+		go s.run()
+	}
+	return resp, err
+}
+
+// run dials a WebSocket, and offers it until it fails, is idle or the conn is closed.
+func (s *shortcut) run() {
+	defer s.running.Store(false)
+	next := time.Now().Add(redialAfter)
+	if ws, err := s.dial(); err == nil {
+		open, cancel := context.WithCancel(s.conn.closed)
+		socket := &socket{Conn: ws, close: cancel, idle: time.AfterFunc(idleTimeout, cancel)}
+		s.socket.Store(socket)
+		<-open.Done()
+		s.socket.Store(nil)
+		socket.idle.Stop()
+		_ = ws.CloseNow()
+	}
+	timing.Sleep(s.conn.closed, time.Until(next))
+}
+
+func (s *shortcut) dial() (*websocket.Conn, error) {
+	defer s.conn.finishCall()
+	ctx, cancel := context.WithTimeout(s.conn.closed, attemptTimeout)
+	defer cancel()
+	header := make(http.Header)
+	s.conn.authorize(header)
+	noRedirects := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	ws, _, err := websocket.Dial(ctx, s.conn.url+pb.WebSocketPath, &websocket.DialOptions{
+		HTTPClient: &http.Client{Transport: s.conn.http, CheckRedirect: noRedirects},
+		HTTPHeader: header,
+	})
+	if err == nil {
+		ws.SetReadLimit(maxResponseBytes)
+	}
+	return ws, err
+}
+
+// roundTrip sends req and returns its response. After an error, the caller must close the socket.
+func (s *socket) roundTrip(ctx context.Context, req *pb.Request) (*pb.Response, error) {
+	s.idle.Reset(idleTimeout) // which exceeds the longest poll
+	defer context.AfterFunc(ctx, s.close)()
+	data, err := proto.Marshal(req)
+	if err == nil {
+		err = s.Write(context.Background(), websocket.MessageBinary, data)
+	}
+	if err == nil {
+		_, data, err = s.Read(context.Background())
+	}
+	if err != nil {
+		return nil, err
+	}
+	resp := new(pb.Response)
+	if err := proto.Unmarshal(data, resp); err != nil {
+		return nil, err
+	}
+	if !answers(resp, req) {
+		return nil, ErrIncompatible
+	}
+	return resp, nil
+}
+
+// answers reports whether resp is an error or the result of req's operation.
+func answers(resp *pb.Response, req *pb.Request) bool {
+	op, _ := operationOf(req)
+	m := resp.ProtoReflect()
+	return resp.GetError() != nil || m.Has(m.Descriptor().Fields().ByNumber(op.Number()))
+}

@@ -1,0 +1,114 @@
+package server
+
+import (
+	"context"
+	"math"
+	"net/http"
+	"time"
+
+	"github.com/coder/websocket"
+
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+	"github.com/leasekeeper/lkactor/sequencer/request"
+)
+
+// This file serves the WebSocket of a busy client; see [pb.WebSocketPath]. Each message is an
+// exchange of its own, so it is authenticated and limited like an HTTP call, and an idle socket
+// counts only as a connection. Anything unusual closes the socket, and the client then gets the
+// details from an ordinary call.
+
+// serveWebSocket upgrades the connection of r, and serves it until it ends.
+func (s *Server) serveWebSocket(w http.ResponseWriter, r *http.Request) {
+	if !s.webSockets.TryAcquire(1) {
+		panic(http.ErrAbortHandler) // Shutdown is waiting
+	}
+	defer s.webSockets.Release(1)
+
+	var ws *websocket.Conn
+	s.authenticated(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if exchangeOf(r.Context()).closing {
+			writeError(w, r, errCannotPark())
+			return
+		}
+		ws, _ = websocket.Accept(w, r, nil) // which responds to errors, such as a foreign origin
+	})).ServeHTTP(w, r)
+	if ws == nil {
+		return
+	}
+	c := connOf(r)
+	defer s.conns.update(c.accepted, http.StateClosed) // net/http no longer reports it
+	defer ws.CloseNow()
+	defer c.socket.Close()
+
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	r = r.WithContext(ctx)
+	requests := make(chan []byte)
+	go func() {
+		defer cancel() // ends a long poll whose client has gone
+		readMessages(ctx, ws, requests)
+	}()
+	for s.stopping.Err() == nil {
+		select {
+		case data := <-requests:
+			if !s.serveMessage(r, ws, data) {
+				return
+			}
+		case <-ctx.Done():
+			return
+		case <-s.stopping.Done():
+		}
+	}
+}
+
+// awaitWebSockets waits until the WebSockets of a stopping server have answered their last requests.
+func (s *Server) awaitWebSockets(ctx context.Context) error {
+	if !s.webSockets.TryAcquire(math.MaxInt64) { // Acquire would fail if ctx is already done
+		if err := s.webSockets.Acquire(ctx, math.MaxInt64); err != nil {
+			return err
+		}
+	}
+	s.webSockets.Release(math.MaxInt64)
+	return nil
+}
+
+// readMessages passes on the messages from ws, until it fails or ctx is done. They are so small
+// that they always fit into their user's memory.
+func readMessages(ctx context.Context, ws *websocket.Conn, messages chan<- []byte) {
+	ws.SetReadLimit(pb.MaxWebSocketRequest)
+	for {
+		_, data, err := ws.Read(context.Background())
+		if err != nil {
+			return
+		}
+		select {
+		case messages <- data:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// serveMessage answers one request on the WebSocket that r has opened, and reports whether it has.
+func (s *Server) serveMessage(r *http.Request, ws *websocket.Conn, data []byte) (answered bool) {
+	x, err := s.beginExchange(r, mixedCall)
+	if err != nil {
+		return false
+	}
+	defer x.end()
+	defer x.slowDown()
+	_ = x.serve(func(ctx context.Context) {
+		req, err := decode(x, &inbound{data, unmarshalBinary}, (*pb.Request)(nil))
+		if err != nil || !request.Is(req, request.Session) {
+			return
+		}
+		resp, err := s.roundTrip(ctx, x.User, req)
+		if err != nil {
+			resp = asError(err).Response()
+		}
+		encoded, err := binaryCodec{}.Marshal(&outbound{resp, x})
+		_ = x.conn.socket.SetWriteDeadline(time.Now().Add(writeTimeout))
+		answered = err == nil && ws.Write(context.Background(), websocket.MessageBinary, encoded) == nil
+	})
+	return answered
+}
