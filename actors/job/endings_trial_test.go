@@ -39,7 +39,7 @@ const (
 //
 //	0 s    It is refused for a full quota, waits in the backlog, opens a session and is queued.
 //	2 s    The rival releases the subject's lock. The work begins, and waits for the rival's lock M.
-//	3 s    The rival asks for the subject's lock. The subject pauses as a victim, and is queued again.
+//	2.5 s  The rival asks for the subject's lock. The subject pauses as a victim, and is queued again.
 //	4 s    The rival leaves, and the work begins again.
 //	11 s   The work ends. The subject records Once, and closes its session.
 //
@@ -132,7 +132,7 @@ func (tr *trial) startRival() {
 	l, err := s.Acquire(ctx, tr.subject.name)
 	check(tr.t, err)
 	tr.after(2*time.Second, func() { l.Release(ctx) })
-	tr.after(3*time.Second, func() { s.Acquire(ctx, tr.subject.name) })
+	tr.after(2500*time.Millisecond, func() { s.Acquire(ctx, tr.subject.name) })
 	tr.after(4*time.Second, func() { s.Close() })
 }
 
