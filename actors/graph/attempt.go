@@ -39,6 +39,9 @@ const (
 	stopGrace = 10 * time.Second
 )
 
+// labelBlocks is the label of an attempt that says how many tasks its failure would block.
+const labelBlocks = "graph.blocks"
+
 var (
 	errGoexit = errors.New("the work called runtime.Goexit")
 	errOnce   = fmt.Errorf("%w: client.Once has skipped the task; use a Ledger instead", client.ErrInvalidArgument)
@@ -151,6 +154,9 @@ func (r *run) runTask(ctx, open context.Context, n *node) (e ending) {
 	j.Metadata[pb.MetadataGraphAttempt] = strconv.Itoa(n.Attempts)
 	if n.after != "" {
 		j.Metadata[pb.MetadataGraphAfter] = n.after
+	}
+	if n.blocks > 0 {
+		j.Metadata[labelBlocks] = strconv.Itoa(n.blocks)
 	}
 	defer func() {
 		if value := recover(); value != nil {

@@ -2,6 +2,7 @@ package graph
 
 import (
 	"fmt"
+	"math/bits"
 	"slices"
 	"strings"
 )
@@ -12,6 +13,7 @@ type node struct {
 	Result
 	index    int // in Graph.Tasks
 	children []*node
+	blocks   int    // the tasks with work that come after it, directly or not
 	missing  int    // the parents for which it still waits in this round
 	after    string // the task with work whose end let it begin
 	gaveUp   bool   // it has failed, and is not to be retried
@@ -67,7 +69,27 @@ func link(g *Graph) ([]*node, error) {
 	if len(sorted) < len(g.Tasks) {
 		return nil, fmt.Errorf("the tasks have a cycle: %s", strings.Join(findCycle(g.Tasks, byName), " after "))
 	}
+	countBlocked(sorted)
 	return sorted, checkPreparations(sorted)
+}
+
+// countBlocked sets the field blocks of each node. Several paths can lead to one task, so it needs
+// sets and not sums. Each pass counts 64 tasks, which keeps the memory linear.
+func countBlocked(sorted []*node) {
+	reached := make([]uint64, len(sorted)) // the tasks of this pass, among the node and those after it
+	for first := 0; first < len(sorted); first += 64 {
+		for i, n := range slices.Backward(sorted[:min(first+64, len(sorted))]) {
+			var later uint64
+			for _, child := range n.children {
+				later |= reached[child.index]
+			}
+			n.blocks += bits.OnesCount64(later)
+			if i >= first && !n.isJoin() {
+				later |= 1 << (i - first)
+			}
+			reached[n.index] = later
+		}
+	}
 }
 
 // findCycle follows the tasks that could not be sorted. Each has a parent that is one of them too.

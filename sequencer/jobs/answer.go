@@ -230,7 +230,7 @@ func (e *entry) text(s *pb.JobSummary, abandoned bool) string {
 		parts = append(parts, e.obstacle)
 	}
 	if s.Tasks != nil {
-		parts = append(parts, describeTasks(s.Tasks))
+		parts = append(parts, e.graph.describe(s.Tasks, e.open))
 	}
 	return strings.Join(parts, "; ")
 }
@@ -260,4 +260,6 @@ func (t *Table) describeGaps() string {
 	return text + " until " + formatTime(t.firstGap.Time.AsTime()) + ", so runs may be missing"
 }
 
+// formatTime returns a time for the limits of an answer. The CLI and the console recognize this
+// format, and show the time in their user's zone.
 func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }

@@ -6,14 +6,22 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
+// labelBlocks is the label of an attempt that says how many tasks its failure would block.
+const labelBlocks = "graph.blocks"
+
 // A graphRun has the tasks of one run of a graph, over all the sessions that have worked on it.
 type graphRun struct {
-	total uint32
-	// tasks says for each task that has ended whether it is done, or else has failed.
-	tasks  map[string]bool
+	total  uint32
+	tasks  map[string]taskEnd // by name
 	failed int
 	// complete means that the run has succeeded, so the tasks that are not listed are done.
 	complete bool
+}
+
+// A taskEnd says how the latest attempt of a task has ended.
+type taskEnd struct {
+	isDone bool   // otherwise it has failed
+	blocks uint32 // the tasks that come after it
 }
 
 func (r *Run) isTask() bool { return r.label(pb.MetadataGraphTask) != "" }
@@ -35,16 +43,16 @@ func (g *graphRun) add(r *Run, state pb.RunState) {
 		return
 	}
 	task := r.label(pb.MetadataGraphTask)
-	if wasDone, ok := g.tasks[task]; ok && !wasDone {
+	if earlier, ok := g.tasks[task]; ok && !earlier.isDone {
 		g.failed--
 	}
 	if !isDone {
 		g.failed++
 	}
 	if g.tasks == nil {
-		g.tasks = make(map[string]bool)
+		g.tasks = make(map[string]taskEnd)
 	}
-	g.tasks[task] = isDone
+	g.tasks[task] = taskEnd{isDone: isDone, blocks: r.number(labelBlocks)}
 }
 
 func (g *graphRun) hasFailedTask() bool { return g != nil && g.failed > 0 }
@@ -64,7 +72,7 @@ func (g *graphRun) counts(open []*Run) *pb.TaskCounts {
 		}
 		active[task] = true
 		c.Active++
-		if isDone, hasEnded := g.tasks[task]; isDone {
+		if end, hasEnded := g.tasks[task]; end.isDone {
 			c.Done--
 		} else if hasEnded {
 			c.Failed--
@@ -80,7 +88,28 @@ func (g *graphRun) counts(open []*Run) *pb.TaskCounts {
 	return c
 }
 
-func describeTasks(c *pb.TaskCounts) string {
+// blocked returns how many tasks are known to come after a failed task that is not being retried.
+// The history lacks the dependencies, so the tasks after two failures may or may not be the same.
+func (g *graphRun) blocked(open []*Run) (count uint32, isExact bool) {
+	if !g.hasFailedTask() {
+		return 0, true
+	}
+	active := make(map[string]bool)
+	for _, r := range open {
+		active[r.label(pb.MetadataGraphTask)] = true
+	}
+	culprits := 0
+	for task, end := range g.tasks {
+		if !end.isDone && end.blocks > 0 && !active[task] {
+			culprits++
+			count = max(count, end.blocks)
+		}
+	}
+	return count, culprits <= 1
+}
+
+// describe returns the counts c as text, in which the blocked tasks stand apart.
+func (g *graphRun) describe(c *pb.TaskCounts, open []*Run) string {
 	text := fmt.Sprintf("%d of %d done", c.Done, c.Total)
 	add := func(n uint32, what string) {
 		if n > 0 {
@@ -89,6 +118,13 @@ func describeTasks(c *pb.TaskCounts) string {
 	}
 	add(c.Failed, "failed")
 	add(c.Active, "in progress")
-	add(c.NotStarted, "not started")
+	blocked, isExact := g.blocked(open)
+	blocked = min(blocked, c.NotStarted)
+	add(blocked, "blocked")
+	if isExact {
+		add(c.NotStarted-blocked, "not started")
+	} else {
+		add(c.NotStarted-blocked, "more blocked or not started")
+	}
 	return text
 }
