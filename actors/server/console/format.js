@@ -64,6 +64,9 @@ export function timeOfDay(value) {
   return day(time) === day(new Date(serverNow())) ? clock : `${day(time)} ${clock}`;
 }
 
+/** Replaces the UTC timestamps in a sentence from the server with times of day. */
+export const withLocalTimes = (text) => text.replace(/\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ/g, (time) => timeOfDay(time));
+
 /** Returns the time of day at which a duration in the current page's data began. */
 export const timeBefore = ({ loadedAt }, value) => timeOfDay(loadedAt - 1000 * seconds(value));
 

@@ -210,3 +210,13 @@ func TestConsoleLeadsFromAGraphsRunToItsTasks(t *testing.T) {
 	p.click("[data-key=Runs] a", "extract")
 	p.awaitText(".heading", "extract succeeded")
 }
+
+func TestConsoleShowsTheLimitsOfJobsInLocalTime(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, nil, server.Config{})
+	p := openConsole(t, s.url, "#/jobs")
+	p.awaitText("main", "records no history")
+	if p.eval(`/the latest failures since (\S+ )?\d\d:\d\d:\d\d;/.test(document.body.innerText)`) != "true" {
+		t.Error("the limit does not have a time of day like that of the rows")
+	}
+}

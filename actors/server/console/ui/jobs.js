@@ -3,7 +3,7 @@
 
 import { serverNow } from "../api.js";
 import { h } from "../dom.js";
-import { count, duration, number, printable, timeOfDay } from "../format.js";
+import { count, duration, number, printable, timeOfDay, withLocalTimes } from "../format.js";
 import { repeatJobSearch } from "../jobsearch.js";
 import { href } from "../route.js";
 import { badge, icon, muted, none, note, table } from "./components.js";
@@ -113,6 +113,6 @@ export function searchNotes({ answer, error, running }, emptyText) {
     provisional && note(running ? "Searching… " : "", "This list is incomplete.", progress),
     !provisional && emptyText && note(`${emptyText} ${period}.`),
     isShort && note(`Nothing is known from before ${timeOfDay(since)}.`),
-    limits.map((limit) => note("Note: ", fullName(limit), ".")),
+    limits.map((limit) => note("Note: ", fullName(withLocalTimes(limit)), ".")),
   ];
 }

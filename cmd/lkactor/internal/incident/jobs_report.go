@@ -1,13 +1,14 @@
 package incident
 
 import (
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
 
-	"encoding/json/jsontext"
-	"encoding/json/v2"
 	"github.com/dustin/go-humanize/english"
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -28,7 +29,7 @@ type jobsReport struct {
 
 func (r jobsReport) print(asJSON bool) error {
 	if asJSON || len(r.answer.Jobs) == 0 {
-		for _, limit := range r.answer.Limits {
+		for _, limit := range r.limits() {
 			cli.PrintLine(r.cmd.ErrOrStderr(), "lkactor: "+limit)
 		}
 	}
@@ -41,6 +42,24 @@ func (r jobsReport) print(asJSON bool) error {
 		return r.printJSON()
 	}
 	return r.printText()
+}
+
+// limitTime matches a time in the limits of an answer, whose author does not know the user's zone.
+var limitTime = regexp.MustCompile(`\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ`)
+
+// limits returns the limits of the answer, with their times as in the rows.
+func (r jobsReport) limits() (limits []string) {
+	inZone := func(text string) string {
+		t, err := time.Parse(time.RFC3339, text)
+		if err != nil {
+			return text
+		}
+		return r.time(timestamppb.New(t))
+	}
+	for _, limit := range r.answer.Limits {
+		limits = append(limits, limitTime.ReplaceAllStringFunc(limit, inZone))
+	}
+	return limits
 }
 
 func (r jobsReport) since() string {
@@ -105,7 +124,7 @@ func (r jobsReport) printText() error {
 	summary := fmt.Sprintf("\n%s%s, of which %d failed",
 		english.Plural(int(r.answer.RunCount), "run", ""), r.since(), r.answer.FailureCount)
 	if len(r.answer.Limits) > 0 {
-		summary += "\nLimits of this answer:\n  - " + strings.Join(r.answer.Limits, "\n  - ")
+		summary += "\nLimits of this answer:\n  - " + strings.Join(r.limits(), "\n  - ")
 	}
 	return out.Print(nil, "%s", summary)
 }

@@ -15,7 +15,7 @@ func runJobs(t *testing.T, args ...string) (string, error) {
 	cmd := NewJobs()
 	cmd.SetOut(&out)
 	cmd.SetErr(&out)
-	cmd.SetArgs(append(args, "--zone=UTC"))
+	cmd.SetArgs(append([]string{"--zone=UTC"}, args...))
 	err := cmd.ExecuteContext(t.Context())
 	return out.String(), err
 }
@@ -35,6 +35,8 @@ func TestJobs(t *testing.T) {
 		{[]string{r.dir}, []string{"failing", "panicked\nexport ", "recovered", "3 runs since", "the history ends at"}},
 		{[]string{files[0], "EXP"}, []string{`Runs of "export"`, "succeeded\n", "failed with exit code 3\n"}},
 		{[]string{"exp", r.dir, "--json"}, []string{`"health":"JOB_HEALTH_RECOVERED"`, `"runs":[{`}},
+		{[]string{r.dir, "--zone=Asia/Tokyo"}, []string{"since 2026-03-01 12:00:00", "ends at 2026-03-01 12:00:0"}},
+		{[]string{r.dir, "--zone=Asia/Tokyo", "--json"}, []string{"ends at 2026-03-01 12:00:0"}},
 		{[]string{r.dir, "evil"}, []string{"panicked"}},
 		{[]string{r.dir, "--from=2026-03-01 03:00:03"}, []string{"1 run since 2026-03-01 03:00:03"}},
 	} {
