@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/history"
 	"github.com/leasekeeper/lkactor/sequencer/jobs"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -15,6 +16,9 @@ const (
 	defaultJobsPeriod = 24 * time.Hour
 	// maxJobsTextBytes exceeds the length of any name in a history.
 	maxJobsTextBytes = 4 << 10
+	// limitOfRoles goes to every viewer of some locks, so it does not reveal whether anything is hidden.
+	limitOfRoles = "your roles hide the waits for other locks, and other users' jobs that gave up " +
+		"in their client's backlog"
 )
 
 // listJobs serves ListJobs from the history or, if there is none, from the engine's memory. Like
@@ -58,6 +62,9 @@ func (s *Server) listJobs(ctx context.Context, req *pb.ListJobsRequest, send sen
 	}
 	if err != nil {
 		return journalError(err)
+	}
+	if !user.Has(access.RoleViewer, "") {
+		resp.Limits = append(resp.Limits, limitOfRoles)
 	}
 	return respond(resp)
 }

@@ -81,7 +81,7 @@ func TestJudgeNeedsOnlyTheEnd(t *testing.T) {
 		Type: pb.EventType_EVENT_TYPE_SESSION_ENDED, Cause: pb.Cause_CAUSE_SESSION_CLOSED, Time: timestamppb.New(origin),
 		Session: &pb.SessionInfo{Id: "id"}, Outcome: timedOut, Locks: []string{"db"},
 	}
-	if run := jobs.Judge(end); !run.Failed || run.Text != `gave up waiting for "db"` {
+	if run := jobs.Judge(end); !run.Failed || run.Text != `gave up waiting for "db" or another lock` {
 		t.Errorf("got %v", run)
 	}
 }
@@ -182,6 +182,15 @@ func TestViewerSeesOnlyTheJobsOnItsLocks(t *testing.T) {
 	viewer := &access.User{Name: "eve", Roles: map[string]access.Role{"red/": access.RoleViewer}}
 	checkRows(t, n.search(jobs.Search{Now: origin.Add(n.now), Live: true}, viewer),
 		"visible FAILING 1/1: crashed or was killed while working")
+}
+
+func TestViewerDoesNotBlameItsLockForAWaitElsewhere(t *testing.T) {
+	n := newNight(t)
+	n.begin("hidden", "blue/L")
+	n.end(n.acquire(n.open("job"), &pb.AcquireRequest{Locks: []*pb.Claim{{Lock: "blue/L"}, {Lock: "red/L"}}}), timedOut)
+	viewer := &access.User{Name: "eve", Roles: map[string]access.Role{"red/": access.RoleViewer}}
+	checkRows(t, n.search(jobs.Search{Now: origin.Add(n.now), Live: true}, viewer),
+		`job FAILING 1/1: gave up waiting for "red/L" or another lock`)
 }
 
 func TestHistoryBreaksOff(t *testing.T) {

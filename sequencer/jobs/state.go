@@ -127,6 +127,10 @@ func (r *Run) text(state pb.RunState) string {
 		if r.number(pb.MetadataUnsent) > 0 {
 			return "gave up waiting in its client's backlog"
 		}
+		if r.request == noRequest && len(r.lock) > 0 {
+			// The end of a session lists the locks that the user may see, but not which was busy.
+			lock += " or another lock"
+		}
 		return "gave up waiting for " + lock
 	case pb.RunState_RUN_STATE_REVOKED:
 		return "revoked by an operator"
