@@ -375,3 +375,36 @@ func TestJobThatStartsOverRemembersTheBusyLock(t *testing.T) {
 		wantError(t, <-result, client.ErrLocked, context.DeadlineExceeded)
 	})
 }
+
+// A crawler submits its pages site by site. The jobs for a site that wait for the pool together
+// move to the site's queue when the first is granted, and must not keep others from the pool.
+func TestJobsThatShareAnExclusiveLockLeaveNoPoolIdle(t *testing.T) {
+	const sites, pages, slots = 700, 4, 35
+	const work, minHold = time.Second, 30 * time.Second
+	synctest.Test(t, func(t *testing.T) {
+		outlastDeadLetters(t)
+		c := newClient(t, transportOf(startEngineOn(t, newSystem(), actors.Config{Inline: true})).RoundTrip)
+		began := time.Now()
+		var wg sync.WaitGroup
+		for i := range sites * pages {
+			locks := []client.Claim{
+				client.Lock(fmt.Sprint("site/", i/pages), client.MinHold(minHold)),
+				client.Lock("pool", client.Limit(slots)),
+			}
+			wg.Go(func() {
+				err := run(t.Context(), c, locks, func(context.Context, *client.Group) error {
+					time.Sleep(work)
+					return nil
+				})
+				if err != nil {
+					t.Error(err)
+				}
+			})
+			synctest.Wait()
+		}
+		wg.Wait()
+		ideal := sites*work/slots + (pages-1)*minHold
+		wantBetween(t, "total time", time.Since(began), ideal, ideal*6/5)
+		wantEqual(t, "locks in the backlog", c.NumBacklogLocks(), 0)
+	})
+}

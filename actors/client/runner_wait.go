@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/internal/backlog"
@@ -57,7 +58,9 @@ func (c *Client) backlogSpec(ctx context.Context, job *Job) backlog.Spec {
 	if needsQueue {
 		spec.Locks = nil
 	}
-	spec.Ordered = len(job.Locks) == 1 && len(spec.Locks) == 1 && !job.Locks[0].isShared()
+	spec.Exclusive = slices.Contains(spec.Locks, spec.First) &&
+		slices.ContainsFunc(job.Locks, func(c Claim) bool { return c.lock == spec.First && !c.isShared() })
+	spec.Ordered = spec.Exclusive && len(job.Locks) == 1
 	return spec
 }
 

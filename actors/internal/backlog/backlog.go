@@ -33,6 +33,12 @@
 // run, while a stuck or exclusive lock gets only one. Jobs build up a reserve only if their work
 // takes about two round trips for each common lock. Shorter jobs start one at a time.
 //
+// Jobs that need the same exclusive lock must not fill a pool's reserve together. Once one of them
+// is granted, the others move to that lock's queue, which the client learns only from their next
+// polls, and the pool is idle until then. A job that is queued at another lock than its exclusive
+// first one therefore also counts at the pair of the two. The backlog treats a pair as one more
+// lock of the jobs that have both.
+//
 // A refusal shrinks the room to the requests that the service has accepted, but not below
 // maxStarting, until recoveryTime has passed without another refusal. The jobs for a crowded lock
 // are then held, and no longer fill the quota ahead of the other jobs.
@@ -48,6 +54,7 @@ package backlog
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -235,14 +242,16 @@ func (b *Backlog) mustHold(n int) bool { return n > 0 && n >= b.room-b.requests 
 func (b *Backlog) crowdedLock(j *Job) *lockState {
 	var worst *lockState
 	most := 0
-	for _, name := range j.spec.Locks {
-		l := b.locks[name]
-		if l == nil {
-			continue
-		}
-		if n := l.crowdBefore(j); n > most {
-			worst = l
-			most = n
+	for _, lock := range j.spec.Locks {
+		for _, name := range [...]string{lock, j.pairAt(lock)} {
+			l := b.locks[name]
+			if l == nil {
+				continue
+			}
+			if n := l.crowdBefore(j); n > most {
+				worst = l
+				most = n
+			}
 		}
 	}
 	if !b.mustHold(most) {
@@ -293,9 +302,10 @@ func (b *Backlog) hold(j *Job, l *lockState) {
 	l.released = nil // it may be younger than j
 	b.refresh(l)
 	if isLogDue(&b.crowdLoggedAt) {
+		lock, _, _ := strings.Cut(l.name, pairSeparator)
 		// A slow logger must not block every job on mu.
 		go j.spec.Logger.Warn("so many jobs are waiting for locks that further ones wait in this process, "+
-			"where lkactor why cannot see them", "lock", l.name, "in_service", b.requests)
+			"where lkactor why cannot see them", "lock", lock, "in_service", b.requests)
 	}
 }
 
@@ -423,8 +433,8 @@ func (b *Backlog) changeReserve(j *Job, total int64) {
 	}
 }
 
-func (b *Backlog) markBusy(busy Obstacle) {
-	if l := b.locks[busy.Lock]; l != nil && !busy.Until.Before(l.busy.Until) {
+func (b *Backlog) markBusy(name string, busy Obstacle) {
+	if l := b.locks[name]; l != nil && !busy.Until.Before(l.busy.Until) {
 		l.busy = busy
 	}
 }

@@ -202,3 +202,36 @@ func TestJobThatIsAdmittedAsItTimesOutFreesItsSlot(t *testing.T) {
 		}
 	})
 }
+
+func TestPairHoldsOnlyTheJobsThatHaveBothLocks(t *testing.T) {
+	f := fleet{Backlog: New()}
+	f.add(maxRequests, ownLock)
+	f.queueAll(atFirst) // fills the room
+	in := func(table, pool string) func(int) Spec {
+		return func(int) Spec { return Spec{First: table, Locks: []string{table, pool}, Exclusive: true} }
+	}
+	atPool := func(j *Job) string { return j.spec.Locks[1] }
+	// Running jobs give the pool a reserve.
+	f.add(10, func(i int) Spec { return in(fmt.Sprint("running", i), "pool")(i) })
+	for jobs := f.admitted(); len(f.waiting) > 0 || jobs != nil; jobs = f.admitted() {
+		for _, j := range jobs {
+			j.Queued(Obstacle{Lock: "pool"})
+			if j.spec.First != "running9" { // which keeps the pool in use
+				j.Granted(time.Now())
+			}
+		}
+	}
+
+	f.add(3, in("site", "pool"))
+	if n := len(f.queueAll(atPool)); n != 1 {
+		t.Errorf("%d jobs for one site wait for the pool, want 1", n)
+	}
+	if got := f.waiting[0].Obstacle().Lock; got != "pool" {
+		t.Errorf("the next job reports that it waits for %q, want the pool", got)
+	}
+	f.add(1, in("other site", "pool"))
+	f.add(1, in("site", "other pool"))
+	if n := len(f.queueAll(atPool)); n != 2 {
+		t.Errorf("%d jobs with only one of the two locks were admitted, want 2", n)
+	}
+}

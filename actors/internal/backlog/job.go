@@ -27,6 +27,8 @@ type Spec struct {
 	First string
 	// Locks are those for which the job may be held back.
 	Locks []string
+	// Exclusive means that First is among Locks, and that no other job can hold it at the same time.
+	Exclusive bool
 	// Ordered makes the job reach the service after the older ordered jobs with the same First.
 	Ordered bool
 	// Urgent makes the job go before all others, even if a quota is full. An urgent job must have
@@ -200,9 +202,26 @@ func (j *Job) Queued(busy Obstacle) {
 	b := j.backlog
 	b.lock()
 	defer b.unlock()
-	b.countAt(j, busy.Lock)
-	b.markBusy(busy)
+	if pair := j.pairAt(busy.Lock); pair != "" {
+		b.count(j, []string{busy.Lock, pair})
+		b.markBusy(pair, busy)
+	} else {
+		b.countAt(j, busy.Lock)
+	}
+	b.markBusy(busy.Lock, busy)
 	j.accept()
+}
+
+// pairSeparator joins the names in a pair.
+const pairSeparator = "\x00"
+
+// pairAt returns the name of the pair at which the job also counts while it is queued at lock, or
+// "" if there is none.
+func (j *Job) pairAt(lock string) string {
+	if !j.spec.Exclusive || lock == j.spec.First {
+		return ""
+	}
+	return lock + pairSeparator + j.spec.First
 }
 
 // Granted ends the attempt of a job that has its locks. The jobs behind it may consider its first
@@ -213,7 +232,7 @@ func (j *Job) Granted(until time.Time) {
 	defer b.unlock()
 	j.noteProgress()
 	if j.spec.Ordered { // jobs with little work keep a lock busy without ever being queued
-		b.markBusy(Obstacle{Lock: j.spec.First, Until: until})
+		b.markBusy(j.spec.First, Obstacle{Lock: j.spec.First, Until: until})
 	}
 	j.accept()
 	b.count(j, nil)
