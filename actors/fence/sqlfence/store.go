@@ -28,7 +28,8 @@ func (s Store) CreateSchema(ctx context.Context) error {
 	return s.createTable(ctx, s.sql.createValue)
 }
 
-// Write implements [fence.Store]. Its errors are those of [Fence.Guard].
+// Write implements [fence.Store]. Its errors are those of [Fence.Guard]. A value of up to 4 KiB may
+// be sent as part of a statement, in hexadecimal, and so appear in the database's logs.
 func (s Store) Write(ctx context.Context, scope, key, value string, token fence.Token) error {
 	if err := fence.ValidateName(key); err != nil {
 		return err
@@ -36,14 +37,13 @@ func (s Store) Write(ctx context.Context, scope, key, value string, token fence.
 	// No statement follows the write, so Write needs no savepoint. If Galera silently ended the
 	// transaction during the token check, the write would commit unfenced. Races on a real cluster
 	// have never produced an unfenced write here.
-	put := func(tx *sql.Tx) error {
-		if _, err := tx.ExecContext(ctx, s.sql.putValue, []byte(scope), []byte(key), []byte(value)); err != nil {
-			return s.rollback(ctx, tx, "write value", err)
-		}
-		return nil
-	}
+	put := s.dialect.bind(s.sql.putValue, []byte(scope), []byte(key), []byte(value))
 	tokens := map[string]fence.Token{scope: token}
-	return s.withScopes(ctx, tokens, func() error { return s.transact(ctx, tokens, put) })
+	write := func(tx *sql.Tx) error {
+		_, err := s.checkTokens(ctx, tx, tokens, "write value", put)
+		return err
+	}
+	return s.withScopes(ctx, tokens, func() error { return s.transact(ctx, write) })
 }
 
 // Read implements [fence.Store].
@@ -52,7 +52,7 @@ func (s Store) Read(ctx context.Context, scope, key string) (value string, ok bo
 		return "", false, err
 	}
 	var data []byte
-	err = s.db.QueryRowContext(ctx, s.sql.getValue, []byte(scope), []byte(key)).Scan(&data)
+	err = s.queryRow(ctx, s.db, s.sql.getValue, []byte(scope), []byte(key)).Scan(&data)
 	switch {
 	case errors.Is(err, sql.ErrNoRows):
 		return "", false, nil

@@ -155,3 +155,19 @@ func TestGuardAllLocksInByteOrder(t *testing.T) {
 		}
 	})
 }
+
+// MySQL writes these tokens in several statements, each with equal and higher ones.
+func TestGuardAllWithManyScopes(t *testing.T) {
+	forEach(t, mainBackends, func(h *harness) {
+		tokens := map[string]fence.Token{}
+		for i := range 120 {
+			tokens[h.scope(i)] = fence.Token(1<<62 - i - 1)
+		}
+		h.check(h.fence.GuardAll(h.ctx, tokens, noop))
+		for i := range 40 {
+			tokens[h.scope(3*i)]++
+		}
+		h.check(h.fence.GuardAll(h.ctx, tokens, noop))
+		h.wantTokens(tokens)
+	})
+}

@@ -38,6 +38,25 @@ func TestF1_SilentRollbackKeepsSuccessorsToken(t *testing.T) {
 	}
 }
 
+func TestF1_SilentRollbackKeepsSuccessorsTokens(t *testing.T) {
+	forEach(t, mysqlBackends, func(h *harness) {
+		tokens := func(a, b fence.Token) map[string]fence.Token {
+			return map[string]fence.Token{h.scope("a"): a, h.scope("b"): b}
+		}
+		h.check(h.fence.GuardAll(h.ctx, tokens(71, 71), noop))
+		db := sql.OpenDB(&rollbackConnector{
+			dsn:           h.dsn(h.location),
+			afterRollback: func() { h.check(h.fence.GuardAll(h.ctx, tokens(75, 75), h.put("1", "new"))) },
+		})
+		defer db.Close()
+
+		err := sqlfence.New(db, h.dialect).GuardAll(h.ctx, tokens(71, 72), h.put("1", "stale"))
+		h.wantError(err, sqlfence.ErrTxEnded)
+		h.wantTokens(tokens(75, 75))
+		h.wantRow("1", "new")
+	})
+}
+
 // A rollbackConnector opens MySQL connections that roll back their transaction, without telling the
 // caller, just before they write to lkactor_fence.
 type rollbackConnector struct {
