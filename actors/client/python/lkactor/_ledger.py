@@ -8,7 +8,18 @@ from contextlib import closing
 from typing import Any
 
 from ._lease import Lease
-from ._sql import create_fence_table, execute, guard, is_sqlite, scope_and_token, sqlite_reader, synchronized, unfenced
+from ._sql import (
+    Statement,
+    create_fence_table,
+    execute,
+    execute_each,
+    guard,
+    is_sqlite,
+    scope_and_token,
+    sql_state,
+    sqlite_reader,
+    unfenced,
+)
 from .errors import Error, OutcomeUnknownError, WrongScopeError
 
 _MAX_NAME_BYTES = 1024
@@ -89,18 +100,23 @@ class Ledger:
         tokens = _tokens(leases)
         _check_work(work)
         locks = sorted({_SLOT_SUFFIX.sub("", scope) for scope, _ in tokens})
+        listed = json.dumps(locks, ensure_ascii=False, separators=(",", ":"))
+        first: list[Statement] = [(_CHECK_RIGHTS, ()), (_BEGIN, (job, value, listed))]
         ran = False
 
-        def finish() -> None:
-            if ran:
-                now = "CURRENT_TIMESTAMP" if is_sqlite(self._connection) else "clock_timestamp()"
-                self._write(_FINISH.format(now=now), job, value)
+        def begun(inserted: int) -> list[Statement]:
+            nonlocal ran
+            ran = inserted == 1
+            if not ran:
+                self._check_record(job, value, locks)
+                return []
+            now = "CURRENT_TIMESTAMP" if is_sqlite(self._connection) else "clock_timestamp()"
+            return [(_FINISH.format(now=now), (job, value))]
 
         # The row is inserted before the work, so that a writer in another scope waits. It counts as
         # done only once the transaction is known to have lasted, because work may commit the row.
         try:
-            with guard(self._connection, tokens, finish) as cursor:
-                ran = self._begin(job, value, locks)
+            with guard(self._connection, tokens, first, begun) as cursor:
                 if ran:
                     _check_result(work(cursor))
         except Exception as e:
@@ -109,11 +125,8 @@ class Ledger:
             raise
         return ran
 
-    def _begin(self, job: str, value: str, locks: list[str]) -> bool:
-        """Insert the unfinished row, and report whether the work must run."""
-        self._write(_CHECK_RIGHTS)
-        if self._write(_BEGIN, job, value, json.dumps(locks, ensure_ascii=False, separators=(",", ":"))):
-            return True
+    def _check_record(self, job: str, value: str, locks: list[str]) -> None:
+        """Raise an error unless the existing row allows the work to be skipped."""
         record = self._read(job, value)
         if record is None:
             raise Error(f"the record of {job!r} for {value!r} was just deleted; try again")
@@ -128,7 +141,6 @@ class Ledger:
                 f"{job!r} was done for {value!r} under the locks {recorded_locks}, not {locks}; give different work "
                 "its own job name, or after renaming a lock, set the column locks of lkactor_ledger to NULL"
             )
-        return False
 
     def _read_committed(self, job: str, value: str) -> tuple[bool, str | None] | None:
         """Read a row without committing or discarding any of the caller's writes."""
@@ -143,24 +155,12 @@ class Ledger:
     def _read(self, job: str, value: str) -> tuple[bool, str | None] | None:
         """Return whether a row is finished, and its locks. Return None if there is no row."""
         with closing(self._connection.cursor()) as cursor:
-            self._execute(cursor, _SELECT, (job, value))
+            execute_each(self._connection, cursor, [(_SELECT, (job, value))])
             row = cursor.fetchone()
         if row is None:
             return None
         finished, locks = (row["finished"], row["locks"]) if isinstance(row, Mapping) else row
         return bool(finished), locks
-
-    def _write(self, statement: str, *parameters: str) -> bool:
-        """Execute a statement, and report whether it changed a row."""
-        with closing(self._connection.cursor()) as cursor:
-            self._execute(cursor, statement, parameters)
-            return bool(cursor.rowcount == 1)
-
-    def _execute(self, cursor: Any, statement: str, parameters: tuple[str, ...]) -> None:
-        if is_sqlite(self._connection):
-            statement = statement.replace("%s", "?")
-        with synchronized(self._connection):  # a pipeline would otherwise delay the error and rowcount
-            execute(cursor, statement, parameters)
 
 
 def _check_key(job: object, value: object) -> None:
@@ -221,7 +221,7 @@ def _lists_exactly(text: str, locks: list[str]) -> bool:
 
 def _raise_with_remedy(error: Exception) -> None:
     """Raise an Error that names the remedy, if error reports a missing table or grant."""
-    state = getattr(getattr(error, "diag", None), "sqlstate", None)
+    state = sql_state(error)
     message = str(error).partition("\n")[0]  # PostgreSQL's later lines quote the statement
     if state == "42P01" or message.startswith("no such table"):
         raise Error(f"{message}; call Ledger.create_schema first") from error
