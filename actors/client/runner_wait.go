@@ -67,18 +67,23 @@ func (c *Client) backlogSpec(ctx context.Context, job *Job) backlog.Spec {
 // begin returns a group with all the job's leases, starting over as often as necessary. The caller
 // must pass the group to perform.
 func (r *Runner) begin(ctx context.Context) (_ *Group, err error) {
-	endSpan := traceWait(ctx, &r.job)
+	defer r.pending.Leave()
+	w := r.client.newWait(r.job.Name, cmp.Or(r.job.TTL, defaultSessionTTL))
+	if !r.parked.IsZero() {
+		r.result.Waited += w.start.Sub(r.parked)
+		w.start, r.parked = r.parked, time.Time{}
+		w.heldBack(r.pending.Obstacle())
+	}
+	endSpan := traceWait(ctx, &r.job, w.start)
 	defer func() { endSpan(err) }()
 	waitCtx := ctx
-	if r.job.Wait != 0 {
+	if deadline := r.deadline(w.start); !deadline.IsZero() {
 		var cancel context.CancelFunc
-		waitCtx, cancel = context.WithTimeout(ctx, r.job.Wait)
+		waitCtx, cancel = context.WithDeadline(ctx, deadline)
 		defer cancel()
 	}
 
-	w := r.client.newWait(r.job.Name, cmp.Or(r.job.TTL, defaultSessionTTL))
 	slowAttempts := 0
-	defer r.pending.Leave()
 	for {
 		g, err := r.attempt(ctx, waitCtx, w)
 		if err == nil {
@@ -116,6 +121,14 @@ func (r *Runner) begin(ctx context.Context) (_ *Group, err error) {
 		}
 		r.pause(waitCtx, startOverDelay)
 	}
+}
+
+// deadline returns when a wait that has begun at start times out, or zero if it never does.
+func (r *Runner) deadline(start time.Time) time.Time {
+	if r.job.Wait == 0 {
+		return time.Time{}
+	}
+	return start.Add(r.job.Wait)
 }
 
 // returnToBacklog makes the job wait for a quota. It closes the job's session, which might use up

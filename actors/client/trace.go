@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"time"
 
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/attribute"
@@ -19,7 +20,7 @@ const (
 
 // traceWait starts a span for the wait of a job, if ctx carries one to be its parent. The caller
 // must pass the result of the wait to end.
-func traceWait(ctx context.Context, job *Job) (end func(error)) {
+func traceWait(ctx context.Context, job *Job, start time.Time) (end func(error)) {
 	parent := trace.SpanFromContext(ctx)
 	if !parent.SpanContext().IsValid() {
 		return func(error) {}
@@ -33,7 +34,7 @@ func traceWait(ctx context.Context, job *Job) (end func(error)) {
 	for _, c := range job.Locks[:min(len(job.Locks), maxTracedLocks)] {
 		locks = append(locks, c.lock)
 	}
-	_, span := provider.Tracer(tracerName).Start(ctx, waitSpanName, trace.WithAttributes(
+	_, span := provider.Tracer(tracerName).Start(ctx, waitSpanName, trace.WithTimestamp(start), trace.WithAttributes(
 		attribute.String("lkactor.job", job.Name),
 		attribute.StringSlice("lkactor.locks", locks),
 	))

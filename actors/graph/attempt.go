@@ -39,9 +39,6 @@ const (
 	stopGrace = 10 * time.Second
 )
 
-// labelBlocks is the label of an attempt that says how many tasks its failure would block.
-const labelBlocks = "graph.blocks"
-
 var (
 	errGoexit = errors.New("the work called runtime.Goexit")
 	errOnce   = fmt.Errorf("%w: client.Once has skipped the task; use a Ledger instead", client.ErrInvalidArgument)
@@ -53,20 +50,32 @@ func pause(ctx context.Context, backoff time.Duration, earlier int) {
 	timing.Sleep(ctx, timing.Jitter(backoff<<min(earlier, 6)))
 }
 
-// perform makes attempts until n is done or has given up, or until open is done.
-func (r *run) perform(ctx, open context.Context, n *node) {
-	for !n.isJoin() && !n.Done() && r.slots.Acquire(open, 1) == nil {
+// perform makes attempts until n is done or has given up, or until open is done, and then sends n to
+// ended. Each attempt has a new goroutine, and none while it waits in the client's backlog.
+func (r *run) perform(ctx, open context.Context, n *node, ended chan<- *node) {
+	if n.isJoin() || n.Done() || r.slots.Acquire(open, 1) != nil {
+		ended <- n
+		return
+	}
+	runner := r.client.NewRunner(ctx, r.taskJob(open, n))
+	runner.Park(ctx, func() {
+		defer func() { // also after runtime.Goexit
+			if n.Done() || n.gaveUp {
+				ended <- n
+			} else {
+				go r.perform(ctx, open, n, ended)
+			}
+		}()
 		before := *n
-		r.attempt(ctx, open, n)
+		r.attempt(ctx, open, n, runner)
 		switch {
 		case n.Done() || n.gaveUp:
-			return
 		case n.excused[conflict] > before.excused[conflict]:
 			pause(open, conflictBackoff, before.excused[conflict])
 		case n.Attempts > before.Attempts:
 			pause(open, n.task.Backoff, before.Attempts-before.excused[conflict])
 		}
-	}
+	})
 }
 
 // An ending is what has happened in one attempt.
@@ -79,12 +88,12 @@ type ending struct {
 }
 
 // attempt runs one job for n, updates n, and releases its slot.
-func (r *run) attempt(ctx, open context.Context, n *node) {
+func (r *run) attempt(ctx, open context.Context, n *node, runner *client.Runner) {
 	defer r.slots.Release(1)
 	earlier := n.Result
 	n.Status, n.Err, n.gaveUp = Failed, errGoexit, true // stays if runTask does not return
 	n.Attempts++
-	e := r.runTask(ctx, open, n)
+	e := r.runTask(ctx, n, runner)
 	n.Result, n.gaveUp = earlier, false
 	if e.started {
 		n.Attempts++
@@ -141,8 +150,8 @@ func (n *node) fail(e ending) {
 
 func (r *run) taskName(n *node) string { return r.Name + "/" + r.ID + "/" + n.Name }
 
-// runTask runs the job of an attempt. open ends only its wait.
-func (r *run) runTask(ctx, open context.Context, n *node) (e ending) {
+// taskJob returns the job of the next attempt. open ends only its wait.
+func (r *run) taskJob(open context.Context, n *node) client.Job {
 	t := &n.task
 	locks := slices.Clip(t.Locks)
 	if t.Work.lock != "" {
@@ -151,13 +160,19 @@ func (r *run) runTask(ctx, open context.Context, n *node) (e ending) {
 	j := r.newJob(r.taskName(n), locks)
 	j.WaitContext = open
 	j.Metadata[pb.MetadataGraphTask] = t.Name
-	j.Metadata[pb.MetadataGraphAttempt] = strconv.Itoa(n.Attempts)
+	j.Metadata[pb.MetadataGraphAttempt] = strconv.Itoa(n.Attempts + 1)
 	if n.after != "" {
 		j.Metadata[pb.MetadataGraphAfter] = n.after
 	}
 	if n.blocks > 0 {
-		j.Metadata[labelBlocks] = strconv.Itoa(n.blocks)
+		j.Metadata[pb.MetadataGraphBlocks] = strconv.Itoa(n.blocks)
 	}
+	return j
+}
+
+// runTask runs the job of an attempt.
+func (r *run) runTask(ctx context.Context, n *node, runner *client.Runner) (e ending) {
+	t := &n.task
 	defer func() {
 		if value := recover(); value != nil {
 			e.err, e.panicked = &job.PanicError{Value: value, Stack: debug.Stack()}, true
@@ -165,11 +180,11 @@ func (r *run) runTask(ctx, open context.Context, n *node) (e ending) {
 	}()
 
 	recorded := false
-	result, err := r.client.Run(ctx, j, func(ctx context.Context, g *client.Group) (err error) {
+	result, err := runner.Run(ctx, func(ctx context.Context, g *client.Group) (err error) {
 		r.working.Add(1)
 		defer r.working.Add(-1)
 		e.started = true
-		ctx, end := r.beginWork(ctx, j.Name, t.Timeout)
+		ctx, end := r.beginWork(ctx, r.taskName(n), t.Timeout)
 		defer end()
 		e.ran, err = t.Work.do(ctx, Attempt{Group: g, ID: r.ID}, r.recordName(n))
 		recorded = err == nil && t.Work.done != nil

@@ -6,9 +6,6 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// labelBlocks is the label of an attempt that says how many tasks its failure would block.
-const labelBlocks = "graph.blocks"
-
 // A graphRun has the tasks of one run of a graph, over all the sessions that have worked on it.
 type graphRun struct {
 	total  uint32
@@ -52,7 +49,7 @@ func (g *graphRun) add(r *Run, state pb.RunState) {
 	if g.tasks == nil {
 		g.tasks = make(map[string]taskEnd)
 	}
-	g.tasks[task] = taskEnd{isDone: isDone, blocks: r.number(labelBlocks)}
+	g.tasks[task] = taskEnd{isDone: isDone, blocks: r.number(pb.MetadataGraphBlocks)}
 }
 
 func (g *graphRun) hasFailedTask() bool { return g != nil && g.failed > 0 }

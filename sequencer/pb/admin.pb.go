@@ -981,7 +981,7 @@ type JobSummary struct {
 	Name   string    `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Health JobHealth `protobuf:"varint,2,opt,name=health,proto3,enum=lkactor.v1.JobHealth" json:"health,omitempty"`
 	// How the job stands, in words, such as "recovered; succeeded" or "failed; 31 of 40 done, 1
-	// failed, 8 not started".
+	// failed, 8 blocked".
 	Text string `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
 	// The run that ended last, or else the oldest that has not ended.
 	LastRun *JobRun `protobuf:"bytes,4,opt,name=last_run,json=lastRun,proto3" json:"last_run,omitempty"`

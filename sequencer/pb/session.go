@@ -40,7 +40,8 @@ const (
 	MetadataGraphTasks   = "graph.tasks" // only of the run: how many tasks have work
 	MetadataGraphTask    = "graph.task"
 	MetadataGraphAttempt = "graph.attempt"
-	MetadataGraphAfter   = "graph.after" // the parent that ended last; all parents might exceed the limits
+	MetadataGraphAfter   = "graph.after"  // the parent that ended last; all parents might exceed the limits
+	MetadataGraphBlocks  = "graph.blocks" // how many tasks the attempt's failure would block
 )
 
 // maxParents limits the work that one session's [MetadataParents] can cause.

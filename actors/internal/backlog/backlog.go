@@ -81,12 +81,12 @@ const (
 )
 
 // A Backlog holds back the jobs of one client. It is safe for concurrent use. Its queues need no
-// limit, because each entry belongs to a blocked goroutine or to one of that goroutine's locks.
+// limit, because each entry belongs to a job that its caller has started, or to one of its locks.
 type Backlog struct {
 	// mu is a channel that serves as a mutex. If tens of thousands of goroutines wait for a
 	// sync.Mutex, the garbage collector can pause for seconds.
 	mu chan struct{}
-	// waiting counts the calls of Job.Wait in progress. It is the only field that mu does not guard.
+	// waiting counts the parked jobs and the calls of Job.Wait. Only this field is not guarded by mu.
 	waiting atomic.Int64
 
 	// These equal the constants with the same names, except in tests.
@@ -351,6 +351,7 @@ func (b *Backlog) start(j *Job) {
 		b.countAt(j, j.spec.First)
 	}
 	close(j.admitted)
+	j.unpark()
 }
 
 // settle removes j from every queue, and frees its place among the starting jobs.

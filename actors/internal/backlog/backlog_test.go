@@ -235,3 +235,31 @@ func TestPairHoldsOnlyTheJobsThatHaveBothLocks(t *testing.T) {
 		t.Errorf("%d jobs with only one of the two locks were admitted, want 2", n)
 	}
 }
+
+// The nested job is behind an older one that the quota always refuses, so it is never admitted.
+func TestParkedJobResumesWhenItHasStalled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := New()
+		spec := Spec{First: "L", Locks: []string{"L"}, Ordered: true, Logger: discard}
+		older := b.NewJob(spec)
+		go func() {
+			defer older.Leave()
+			for older.Wait(t.Context(), t.Context()) == nil {
+				older.Refused(errFull)
+			}
+		}()
+		synctest.Wait()
+
+		spec.Depth = 1
+		nested := b.NewJob(spec)
+		defer nested.Leave()
+		began := time.Now()
+		resumed := make(chan struct{})
+		nested.Park(func() { close(resumed) }, began.Add(time.Hour))
+		<-resumed
+		err := nested.Wait(t.Context(), t.Context())
+		if waited := time.Since(began); !errors.Is(err, ErrStalled) || waited < maxStall || waited > 2*maxStall {
+			t.Errorf("after %v: %v", waited, err)
+		}
+	})
+}

@@ -67,6 +67,7 @@ type Job struct {
 	// The remaining fields are guarded by backlog.mu.
 	state      state
 	admitted   chan struct{} // closed when it starts
+	parking    *parking      // nil unless it is parked
 	since      time.Time     // when this attempt began to wait
 	waitedAt   string        // the lock at which this attempt has last waited in the process, if any
 	countedAt  []string      // the locks whose requests include the job's
@@ -118,12 +119,17 @@ func (j *Job) join() <-chan struct{} {
 	b := j.backlog
 	b.lock()
 	defer b.unlock()
+	j.enter()
+	return j.admitted
+}
+
+// enter is join for a caller that holds mu.
+func (j *Job) enter() {
 	if j.state == outside {
 		j.since = time.Now()
 		j.waitedAt = ""
-		b.enqueue(j)
+		j.backlog.enqueue(j)
 	}
-	return j.admitted
 }
 
 // checkStall returns an error if the job has waited for maxStall without any job making progress,

@@ -1,0 +1,71 @@
+//go:build unix && !race
+
+package bench_test
+
+import (
+	"context"
+	"log/slog"
+	"runtime"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/asynkron/protoactor-go/actor"
+
+	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/admin"
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/graph"
+	"github.com/leasekeeper/lkactor/actors/job"
+)
+
+// A goroutine alone would exceed the limit, because its stack grows to 8 KB.
+func TestJobsInTheBacklogAreSmall(t *testing.T) {
+	const jobs, maxBytes = 20_000, 6000
+	g := emptyGraph("pool", jobs)
+	g.Logger = slog.New(slog.DiscardHandler)
+	for name, run := range map[string]func(context.Context, *actor.ActorSystem, *client.Client){
+		"graph": func(ctx context.Context, _ *actor.ActorSystem, c *client.Client) { graph.Run(ctx, c, g) },
+		"actors": func(ctx context.Context, system *actor.ActorSystem, c *client.Client) {
+			nothing := func(context.Context, *client.Group) error { return nil }
+			var pids []*actor.PID
+			for _, task := range g.Tasks {
+				pids = append(pids, system.Root.Spawn(job.Props(c, job.Task{Locks: task.Locks, Func: nothing})))
+			}
+			<-ctx.Done()
+			for _, pid := range pids {
+				system.Root.StopFuture(pid).Wait()
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			system := newSystem(t)
+			c := startEngine(t, system, actors.Config{}).Client()
+			if _, err := admin.New(c).SetPoolSize(t.Context(), pool, 0, true); err != nil {
+				t.Fatal(err)
+			}
+			ctx, cancel := context.WithCancel(t.Context())
+			var running sync.WaitGroup
+			defer running.Wait()
+			defer cancel()
+
+			before := liveBytes()
+			running.Go(func() { run(ctx, system, c) })
+			for c.Backlog() < jobs-640 { // the others have sessions
+				time.Sleep(10 * time.Millisecond)
+			}
+			if each := (liveBytes() - before) / jobs; each > maxBytes {
+				t.Errorf("a waiting job takes %d bytes, want at most %d", each, maxBytes)
+			} else {
+				t.Logf("a waiting job takes %d bytes", each)
+			}
+		})
+	}
+}
+
+func liveBytes() int64 {
+	runtime.GC()
+	var stats runtime.MemStats
+	runtime.ReadMemStats(&stats)
+	return int64(stats.HeapAlloc + stats.StackInuse)
+}
