@@ -25,6 +25,23 @@ const (
 	fleetSize = 1000
 	// keepAliveSeconds is the interval of a job's keepalives with the default TTL.
 	keepAliveSeconds = 5
+	// never is a second that no history reaches.
+	never = 1 << 30
+
+	poolName = "warehouse"
+	poolSize = 100
+)
+
+// A workload is what the jobs of a fleet do. Its value labels a row of the results.
+type workload string
+
+const (
+	// Idle jobs hold a lock each, and never end.
+	idleJobs workload = "idle"
+	// Short jobs hold a lock each for 45 to 75 s. One in ten has a successor that waits for it.
+	shortJobs workload = "of one minute"
+	// Pooled jobs also last about a minute, but wait for one pool for nine tenths of it.
+	pooledJobs workload = "of one minute, in a full pool"
 )
 
 var fleetOrigin = time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC)
@@ -33,19 +50,19 @@ func teamName(slot int) string { return fmt.Sprint("team-", slot%10) }
 func jobName(slot int) string  { return fmt.Sprintf("job-%04d", slot) }
 func lockName(slot int) string { return teamName(slot) + "/exports/" + jobName(slot) }
 
-// A simulatedFleet has one job in each of its slots, which it visits once per simulated second. A
-// short job runs for 45 to 75 s. One in ten has a successor that waits for it, and one in a thousand
-// freezes and loses its lease.
+// A simulatedFleet has one job in each of its slots, which it visits once per simulated second.
+// Unless the jobs are idle, one in a thousand freezes and loses its lease.
 type simulatedFleet struct {
 	engine *historytest.Engine
 	random *rand.Rand
 	ids    *rand.ChaCha8
-	short  bool
+	load   workload
 
 	now     time.Duration
 	second  int
 	started int
 	slots   [fleetSize][]*simulatedJob
+	waiting map[string]*simulatedJob // by ID: the jobs that have not been granted the pool yet
 }
 
 type simulatedJob struct {
@@ -55,12 +72,14 @@ type simulatedJob struct {
 }
 
 // generateHistory writes the history of a fleet to dir, and returns the number of its jobs.
-func generateHistory(ctx context.Context, dir string, short bool, length time.Duration) (jobs int, err error) {
+func generateHistory(ctx context.Context, dir string, load workload, length time.Duration) (jobs int, err error) {
 	f := &simulatedFleet{
 		engine: historytest.NewEngine(),
 		random: rand.New(rand.NewPCG(1, 2)),
 		ids:    rand.NewChaCha8([32]byte{}),
-		short:  short,
+		load:   load,
+
+		waiting: make(map[string]*simulatedJob),
 	}
 	member := f.engine.NewMember(dir)
 	member.FileBytes = durable.DefaultHistoryFileBytes
@@ -69,7 +88,7 @@ func generateHistory(ctx context.Context, dir string, short bool, length time.Du
 		f.now = time.Duration(f.second) * time.Second
 		if f.now%time.Hour == 0 {
 			tick := &pb.Command_Tick{WallTime: timestamppb.New(fleetOrigin.Add(f.now))}
-			f.engine.Apply(&pb.Command{Time: int64(f.now), Kind: &pb.Command_Tick_{Tick: tick}})
+			f.apply(&pb.Command{Time: int64(f.now), Kind: &pb.Command_Tick_{Tick: tick}})
 		}
 		if f.second == 0 { // real tokens are long
 			f.engine.Apply(&pb.Command{Kind: &pb.Command_TokenFloor{TokenFloor: fleetOrigin.UnixMicro()}})
@@ -108,8 +127,8 @@ func (f *simulatedFleet) visit(slot int) {
 
 func (f *simulatedFleet) start(slot int) *simulatedJob {
 	f.started++
-	job := &simulatedJob{id: uuid.Must(uuid.NewRandomFromReader(f.ids)).String(), end: 1 << 30}
-	if f.short {
+	job := &simulatedJob{id: uuid.Must(uuid.NewRandomFromReader(f.ids)).String(), end: never}
+	if f.load == shortJobs {
 		job.end = f.second + 45 + f.random.IntN(31)
 		job.frozen = f.random.IntN(1000) == 0
 	}
@@ -124,13 +143,34 @@ func (f *simulatedFleet) start(slot int) *simulatedJob {
 	}}
 	cmd := f.command(slot, &pb.Request{Op: &pb.Request_OpenSession{OpenSession: open}})
 	cmd.NewSessionId = job.id
-	f.engine.Apply(cmd)
+	f.apply(cmd)
 	acquire := &pb.AcquireRequest{SessionId: job.id, Seq: 1, Lock: lockName(slot)}
+	if f.load == pooledJobs {
+		acquire.Lock = poolName
+		acquire.Mode = pb.Mode_MODE_SHARED
+		acquire.Limit = poolSize
+		f.waiting[job.id] = job
+	}
 	f.send(slot, &pb.Request{Op: &pb.Request_Acquire{Acquire: acquire}})
 	return job
 }
 
-func (f *simulatedFleet) send(slot int, req *pb.Request) { f.engine.Apply(f.command(slot, req)) }
+func (f *simulatedFleet) send(slot int, req *pb.Request) { f.apply(f.command(slot, req)) }
+
+// apply applies a command, and starts the work of the jobs that it admits to the pool.
+func (f *simulatedFleet) apply(cmd *pb.Command) {
+	_, events := f.engine.Apply(cmd)
+	for _, e := range events {
+		job := f.waiting[e.Session.GetId()]
+		if job == nil || e.Type != pb.EventType_EVENT_TYPE_GRANTED {
+			continue
+		}
+		delete(f.waiting, job.id)
+		job.end = f.second + 4 + f.random.IntN(5)
+		job.follow = job.end
+		job.frozen = f.random.IntN(1000) == 0
+	}
+}
 
 // command stamps a request with a time whose last digits are random, so that it compresses no better
 // than a real one.

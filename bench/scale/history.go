@@ -16,21 +16,20 @@ import (
 	"github.com/leasekeeper/lkactor/bench/internal/report"
 )
 
-// longHistory generates the history files of two simulated fleets, one of idle jobs and one of
-// short jobs. It measures their size, and the time that "lkactor explain" and "lkactor jobs" take
-// to search them.
+// longHistory generates the history files of a simulated fleet for each workload. It measures their
+// size, and the time that "lkactor explain" and "lkactor jobs" take to search them.
 func longHistory(ctx context.Context, binary string, length time.Duration) (*report.Result, error) {
 	r := &report.Result{
 		Name: "history",
-		Setup: fmt.Sprintf("%d jobs run at any time, for %.0f hours. The times are the CPU seconds of `explain DIR` "+
-			"and `jobs DIR`.",
-			fleetSize, length.Hours()),
+		Setup: fmt.Sprintf("%d jobs run or wait at any time, for %.0f hours. The pool has %d slots. "+
+			"The times are the CPU seconds of `explain DIR` and `jobs DIR`.",
+			fleetSize, length.Hours(), poolSize),
 		Columns: []string{
 			"Jobs", "Started", "MB", "`--at`", "`--at --lock`", "`--lock`", "`--session`", "`--problems`", "`jobs`",
 		},
 	}
-	for _, short := range []bool{false, true} {
-		row, err := measureHistory(ctx, binary, short, length)
+	for _, load := range []workload{idleJobs, shortJobs, pooledJobs} {
+		row, err := measureHistory(ctx, binary, load, length)
 		if err != nil {
 			return nil, err
 		}
@@ -39,21 +38,21 @@ func longHistory(ctx context.Context, binary string, length time.Duration) (*rep
 	return r, nil
 }
 
-func measureHistory(ctx context.Context, binary string, short bool, length time.Duration) (row []any, err error) {
+func measureHistory(ctx context.Context, binary string, load workload, length time.Duration) (row []any, err error) {
 	dir, err := os.MkdirTemp("", "history")
 	if err != nil {
 		return nil, err
 	}
 	defer os.RemoveAll(dir)
-	started, err := generateHistory(ctx, dir, short, length)
+	started, err := generateHistory(ctx, dir, load, length)
 	if err != nil {
 		return nil, err
 	}
-	label, problems := "idle", "when the history broke off" // the fleet never stops
-	if short {
-		label, problems = "of one minute", "next holder:"
+	problems := "next holder:"
+	if load == idleJobs {
+		problems = "when the history broke off" // the fleet never stops
 	}
-	row = []any{label, started, diskMiB(dir) * (1 << 20) / 1e6}
+	row = []any{string(load), started, diskMiB(dir) * (1 << 20) / 1e6}
 
 	const slot = 42
 	at := fleetOrigin.Add(length * 2 / 3).Format(time.RFC3339)
@@ -74,7 +73,7 @@ func measureHistory(ctx context.Context, binary string, short bool, length time.
 			return nil, fmt.Errorf("wrong answer to %v: %v\n%.2000s", question.args, err, answer)
 		}
 		cpu := cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
-		log.Printf("%s, %v: %v", label, question.args, cpu)
+		log.Printf("%s, %v: %v", load, question.args, cpu)
 		row = append(row, cpu.Seconds())
 	}
 	return row, nil
