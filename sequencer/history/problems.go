@@ -24,6 +24,9 @@ const (
 
 // previewRun looks at a line ahead of a search for problems.
 func (f *filter) previewRun(l *line) {
+	if len(l.lock) > 0 && !f.view.seesAll && !f.mayBeVisible(l.lock) {
+		return
+	}
 	f.previewLease(l)
 	isEnd := l.kind == pb.EventType_EVENT_TYPE_SESSION_ENDED
 	hasOutcome := isEnd && bytes.Contains(l.text, []byte(`"outcome":{`))
@@ -40,7 +43,10 @@ func (f *filter) previewRun(l *line) {
 		f.sessions.add(string(l.session))
 	case succeeded && f.failing[string(sessionName(l))] && !f.sessions.has(l.session):
 		f.sessions.add(string(l.session))
-		delete(f.failing, string(sessionName(l)))
+		// A success that the user cannot see must not take the place of the next visible success.
+		if _, isVisible := f.working[string(l.session)]; isVisible || f.view.seesAll {
+			delete(f.failing, string(sessionName(l)))
+		}
 	}
 	if isEnd {
 		f.previewLength(l, succeeded || !hasOutcome)

@@ -153,7 +153,7 @@ func (r *Run) add(b *history.Brief) {
 	case pb.EventType_EVENT_TYPE_SESSION_ENDED:
 		r.end(b.Time, b.Cause)
 		r.outcome = b.Outcome()
-		if len(r.lock) == 0 && r.outcome != nil && len(b.Event().GetLocks()) > 0 {
+		if len(r.lock) == 0 && r.request == noRequest && r.outcome != nil && len(b.Event().GetLocks()) > 0 {
 			r.lock = append(r.lock, b.Event().Locks[0]...)
 		}
 	}
@@ -188,6 +188,7 @@ func (r *Run) setRequest(state requestState, at time.Time) {
 func (r *Run) withdraw(b *history.Brief) {
 	switch b.Cause {
 	case pb.Cause_CAUSE_MOVED:
+		r.lock = r.lock[:0] // the user may not see the lock that it waits for next
 		return
 	case pb.Cause_CAUSE_DONE:
 		r.setRequest(alreadyDone, b.Time)

@@ -1,0 +1,68 @@
+package jobs_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/sequencer/history"
+	"github.com/leasekeeper/lkactor/sequencer/jobs"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+var eve = &access.User{Name: "eve", Roles: map[string]access.Role{"red/": access.RoleViewer}}
+
+func (n *night) problems(u *access.User) *pb.ListJobsResponse {
+	n.member.EndFile()
+	src, _ := history.Directory(n.dir)
+	tb := jobs.NewTable(jobs.Query{})
+	err := history.Search{Source: src}.Run(n.t.Context(), &pb.ReadHistoryRequest{Problems: true}, u, func(p *pb.ReadHistoryResponse) error {
+		for _, e := range p.Events {
+			tb.Add(e)
+		}
+		return nil
+	})
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	return tb.Answer(origin.Add(n.now))
+}
+
+func oneFile(t *testing.T) *night { n := newNight(t); n.member.FileBytes = 1 << 20; return n }
+
+func TestViewerOfAWaitThatMovedToAHiddenLock(t *testing.T) {
+	n := oneFile(t)
+	a := n.begin("first", "red/L")
+	id := n.acquire(n.open("job"), &pb.AcquireRequest{Locks: []*pb.Claim{{Lock: "blue/L"}, {Lock: "red/L"}}})
+	n.begin("hidden", "blue/L")
+	n.end(a, succeeded)
+	ask := func() *pb.ListJobsResponse {
+		return n.search(jobs.Search{Query: jobs.Query{Text: "job"}, Now: origin.Add(n.now), Live: true}, eve)
+	}
+	checkRows(t, ask(), "job ACTIVE 0/1: still waiting for a lock")
+	n.end(id, timedOut)
+	checkRows(t, ask(), "job FAILING 1/1: gave up waiting for a lock")
+}
+
+func TestHiddenRunDoesNotHideAStuckJob(t *testing.T) {
+	n := oneFile(t)
+	id := n.begin("short", "blue/L")
+	n.pass(time.Minute)
+	n.end(id, succeeded)
+	n.end(n.begin("short", "red/L"), succeeded)
+	n.begin("short", "red/L")
+	n.begin("queued", "red/L")
+	n.pass(5 * time.Minute)
+	checkRows(t, n.problems(eve), `queued FAILING 0/1: stuck; still waiting for "red/L"; "short" has held "red/L" for 5m0s`, "short ACTIVE 0/2: succeeded; 1 still running")
+}
+
+func TestHiddenSuccessDoesNotHideARecovery(t *testing.T) {
+	n := oneFile(t)
+	id := n.begin("j", "red/L")
+	n.pass(time.Minute)
+	n.end(id, succeeded)
+	n.end(n.begin("j", "red/L"), failed)
+	n.end(n.begin("j", "blue/L"), succeeded)
+	n.end(n.begin("j", "red/L"), succeeded)
+	checkRows(t, n.problems(eve), "j RECOVERED 1/3: recovered; succeeded")
+}
