@@ -182,6 +182,7 @@ func run(t *testing.T, s history.Search, req *pb.ReadHistoryRequest, user *acces
 		}
 		page.Events = append(r.Events, page.Events...)
 		page.Warnings = append(r.Warnings, page.Warnings...)
+		page.Waits = append(r.Waits, page.Waits...)
 		r = result{page, r.pages + 1, withoutLease}
 		return nil
 	}))

@@ -15,6 +15,8 @@ const (
 	// A response is sent once it has pageBytes of events, or after pageInterval.
 	pageBytes    = 64 << 10
 	pageInterval = time.Second
+	// waitTotalBytes is the size of a pb.WaitTotal without its lock.
+	waitTotalBytes = 32
 )
 
 // A pager turns the results of a search into responses, and paces the search. After an error, it
@@ -28,6 +30,7 @@ type pager struct {
 	visit func(*Brief) // if not nil, it gets the events
 
 	page     *pb.ReadHistoryResponse
+	waits    map[string]*pb.WaitTotal // those of page, by lock
 	pageSize int
 	sent     time.Time // when the latest response was sent
 	stepSize int
@@ -36,7 +39,10 @@ type pager struct {
 
 func newPager(ctx context.Context, pace func(time.Duration) error, send func(*pb.ReadHistoryResponse) error) *pager {
 	now := time.Now()
-	return &pager{ctx: ctx, pace: pace, send: send, page: new(pb.ReadHistoryResponse), sent: now, resumed: now}
+	return &pager{
+		ctx: ctx, pace: pace, send: send, sent: now, resumed: now,
+		page: new(pb.ReadHistoryResponse), waits: make(map[string]*pb.WaitTotal),
+	}
 }
 
 func (p *pager) warn(text string) {
@@ -54,6 +60,9 @@ func (p *pager) add(e *pb.Event) {
 	if p.visit != nil {
 		p.visit(BriefOf(e))
 		return
+	}
+	if changesSize := isResize(e.Type) || e.Type == pb.EventType_EVENT_TYPE_GAP; changesSize && len(p.waits) > 0 {
+		p.flush() // see pb.ReadHistoryResponse.Waits
 	}
 	p.page.Events = append(p.page.Events, e)
 	p.grow(proto.Size(e))
@@ -98,6 +107,7 @@ func (p *pager) flush() {
 	page := p.page
 	p.page = new(pb.ReadHistoryResponse)
 	p.pageSize = 0
+	clear(p.waits)
 	if p.err != nil {
 		return
 	}

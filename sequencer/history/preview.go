@@ -15,6 +15,7 @@ func (f *filter) beginFile(file File) bool {
 	f.sessions.nextFile()
 	f.view.sessions.nextFile()
 	f.tokens.valid.nextFile()
+	f.waits.nextFile()
 	f.remembered = nil
 	clear(f.byKey)
 	clear(f.queues)
@@ -33,6 +34,7 @@ func (f *filter) beginFile(file File) bool {
 func (f *filter) preview(l *line) error {
 	if f.problems {
 		f.previewRun(l)
+		f.waits.preview(l, f.from, f.to)
 	} else {
 		f.previewWait(l)
 	}

@@ -612,7 +612,9 @@ type ReadHistoryRequest struct {
 	// Select expiries, revocations, rejected requests and waits.
 	Problems bool `protobuf:"varint,7,opt,name=problems,proto3" json:"problems,omitempty"`
 	// Return only what is needed for the leases, requests and minimum holds during the period.
-	StateOnly     bool `protobuf:"varint,8,opt,name=state_only,json=stateOnly,proto3" json:"state_only,omitempty"`
+	StateOnly bool `protobuf:"varint,8,opt,name=state_only,json=stateOnly,proto3" json:"state_only,omitempty"`
+	// With problems: return most waits that end in a grant as totals, instead of as events.
+	TotalWaits    bool `protobuf:"varint,10,opt,name=total_waits,json=totalWaits,proto3" json:"total_waits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -696,6 +698,13 @@ func (x *ReadHistoryRequest) GetStateOnly() bool {
 	return false
 }
 
+func (x *ReadHistoryRequest) GetTotalWaits() bool {
+	if x != nil {
+		return x.TotalWaits
+	}
+	return false
+}
+
 type ReadHistoryResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// There may be none: a search responds about once a second, to show its progress.
@@ -708,7 +717,10 @@ type ReadHistoryResponse struct {
 	// The time up to which the history has been read.
 	Position *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=position,proto3" json:"position,omitempty"`
 	// In the last response: the history goes on after position, but cannot be read.
-	EndIsLost     bool `protobuf:"varint,7,opt,name=end_is_lost,json=endIsLost,proto3" json:"end_is_lost,omitempty"`
+	EndIsLost bool `protobuf:"varint,7,opt,name=end_is_lost,json=endIsLost,proto3" json:"end_is_lost,omitempty"`
+	// With total_waits: waits in the period whose start is not among the events of any response. They
+	// happened under the sizes that their locks have after the events of this response.
+	Waits         []*WaitTotal `protobuf:"bytes,8,rep,name=waits,proto3" json:"waits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -785,6 +797,82 @@ func (x *ReadHistoryResponse) GetEndIsLost() bool {
 	return false
 }
 
+func (x *ReadHistoryResponse) GetWaits() []*WaitTotal {
+	if x != nil {
+		return x.Waits
+	}
+	return nil
+}
+
+// WaitTotal adds up some waits for one lock.
+type WaitTotal struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Lock          string                 `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`
+	Count         uint64                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
+	Seconds       float64                `protobuf:"fixed64,3,opt,name=seconds,proto3" json:"seconds,omitempty"`
+	Longest       *durationpb.Duration   `protobuf:"bytes,4,opt,name=longest,proto3" json:"longest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WaitTotal) Reset() {
+	*x = WaitTotal{}
+	mi := &file_lkactor_v1_admin_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WaitTotal) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WaitTotal) ProtoMessage() {}
+
+func (x *WaitTotal) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_admin_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WaitTotal.ProtoReflect.Descriptor instead.
+func (*WaitTotal) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *WaitTotal) GetLock() string {
+	if x != nil {
+		return x.Lock
+	}
+	return ""
+}
+
+func (x *WaitTotal) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *WaitTotal) GetSeconds() float64 {
+	if x != nil {
+		return x.Seconds
+	}
+	return 0
+}
+
+func (x *WaitTotal) GetLongest() *durationpb.Duration {
+	if x != nil {
+		return x.Longest
+	}
+	return nil
+}
+
 type ListJobsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The default is 24 hours before to.
@@ -799,7 +887,7 @@ type ListJobsRequest struct {
 
 func (x *ListJobsRequest) Reset() {
 	*x = ListJobsRequest{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[10]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -811,7 +899,7 @@ func (x *ListJobsRequest) String() string {
 func (*ListJobsRequest) ProtoMessage() {}
 
 func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[10]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -824,7 +912,7 @@ func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsRequest.ProtoReflect.Descriptor instead.
 func (*ListJobsRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ListJobsRequest) GetFrom() *timestamppb.Timestamp {
@@ -876,7 +964,7 @@ type ListJobsResponse struct {
 
 func (x *ListJobsResponse) Reset() {
 	*x = ListJobsResponse{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[11]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -888,7 +976,7 @@ func (x *ListJobsResponse) String() string {
 func (*ListJobsResponse) ProtoMessage() {}
 
 func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[11]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -901,7 +989,7 @@ func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsResponse.ProtoReflect.Descriptor instead.
 func (*ListJobsResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ListJobsResponse) GetProvisional() bool {
@@ -1004,7 +1092,7 @@ type JobSummary struct {
 
 func (x *JobSummary) Reset() {
 	*x = JobSummary{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[12]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1016,7 +1104,7 @@ func (x *JobSummary) String() string {
 func (*JobSummary) ProtoMessage() {}
 
 func (x *JobSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[12]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1029,7 +1117,7 @@ func (x *JobSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobSummary.ProtoReflect.Descriptor instead.
 func (*JobSummary) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *JobSummary) GetName() string {
@@ -1148,7 +1236,7 @@ type JobRun struct {
 
 func (x *JobRun) Reset() {
 	*x = JobRun{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[13]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1160,7 +1248,7 @@ func (x *JobRun) String() string {
 func (*JobRun) ProtoMessage() {}
 
 func (x *JobRun) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[13]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1173,7 +1261,7 @@ func (x *JobRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobRun.ProtoReflect.Descriptor instead.
 func (*JobRun) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *JobRun) GetSession() *SessionInfo {
@@ -1262,7 +1350,7 @@ type TaskCounts struct {
 
 func (x *TaskCounts) Reset() {
 	*x = TaskCounts{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[14]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1274,7 +1362,7 @@ func (x *TaskCounts) String() string {
 func (*TaskCounts) ProtoMessage() {}
 
 func (x *TaskCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[14]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1287,7 +1375,7 @@ func (x *TaskCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskCounts.ProtoReflect.Descriptor instead.
 func (*TaskCounts) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *TaskCounts) GetTotal() uint32 {
@@ -1346,7 +1434,7 @@ type ClusterStatus struct {
 
 func (x *ClusterStatus) Reset() {
 	*x = ClusterStatus{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[15]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1358,7 +1446,7 @@ func (x *ClusterStatus) String() string {
 func (*ClusterStatus) ProtoMessage() {}
 
 func (x *ClusterStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[15]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1371,7 +1459,7 @@ func (x *ClusterStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatus.ProtoReflect.Descriptor instead.
 func (*ClusterStatus) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ClusterStatus) GetLeader() string {
@@ -1442,7 +1530,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[16]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1454,7 +1542,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[16]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1467,7 +1555,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Member) GetName() string {
@@ -1534,7 +1622,7 @@ type GetClusterStatusRequest struct {
 
 func (x *GetClusterStatusRequest) Reset() {
 	*x = GetClusterStatusRequest{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[17]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1546,7 +1634,7 @@ func (x *GetClusterStatusRequest) String() string {
 func (*GetClusterStatusRequest) ProtoMessage() {}
 
 func (x *GetClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[17]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1559,7 +1647,7 @@ func (x *GetClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 type GetClusterStatusResponse struct {
@@ -1571,7 +1659,7 @@ type GetClusterStatusResponse struct {
 
 func (x *GetClusterStatusResponse) Reset() {
 	*x = GetClusterStatusResponse{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[18]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1583,7 +1671,7 @@ func (x *GetClusterStatusResponse) String() string {
 func (*GetClusterStatusResponse) ProtoMessage() {}
 
 func (x *GetClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[18]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1596,7 +1684,7 @@ func (x *GetClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *GetClusterStatusResponse) GetCluster() *ClusterStatus {
@@ -1617,7 +1705,7 @@ type AddMemberRequest struct {
 
 func (x *AddMemberRequest) Reset() {
 	*x = AddMemberRequest{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[19]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1629,7 +1717,7 @@ func (x *AddMemberRequest) String() string {
 func (*AddMemberRequest) ProtoMessage() {}
 
 func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[19]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1642,7 +1730,7 @@ func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberRequest.ProtoReflect.Descriptor instead.
 func (*AddMemberRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AddMemberRequest) GetName() string {
@@ -1668,7 +1756,7 @@ type AddMemberResponse struct {
 
 func (x *AddMemberResponse) Reset() {
 	*x = AddMemberResponse{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[20]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1680,7 +1768,7 @@ func (x *AddMemberResponse) String() string {
 func (*AddMemberResponse) ProtoMessage() {}
 
 func (x *AddMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[20]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1693,7 +1781,7 @@ func (x *AddMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberResponse.ProtoReflect.Descriptor instead.
 func (*AddMemberResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AddMemberResponse) GetCluster() *ClusterStatus {
@@ -1712,7 +1800,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[21]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1724,7 +1812,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[21]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1737,7 +1825,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RemoveMemberRequest) GetName() string {
@@ -1756,7 +1844,7 @@ type RemoveMemberResponse struct {
 
 func (x *RemoveMemberResponse) Reset() {
 	*x = RemoveMemberResponse{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[22]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1768,7 +1856,7 @@ func (x *RemoveMemberResponse) String() string {
 func (*RemoveMemberResponse) ProtoMessage() {}
 
 func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[22]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1781,7 +1869,7 @@ func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RemoveMemberResponse) GetCluster() *ClusterStatus {
@@ -1802,7 +1890,7 @@ type ReplaceMemberRequest struct {
 
 func (x *ReplaceMemberRequest) Reset() {
 	*x = ReplaceMemberRequest{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[23]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1814,7 +1902,7 @@ func (x *ReplaceMemberRequest) String() string {
 func (*ReplaceMemberRequest) ProtoMessage() {}
 
 func (x *ReplaceMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[23]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1827,7 +1915,7 @@ func (x *ReplaceMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceMemberRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceMemberRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ReplaceMemberRequest) GetName() string {
@@ -1853,7 +1941,7 @@ type ReplaceMemberResponse struct {
 
 func (x *ReplaceMemberResponse) Reset() {
 	*x = ReplaceMemberResponse{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[24]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1865,7 +1953,7 @@ func (x *ReplaceMemberResponse) String() string {
 func (*ReplaceMemberResponse) ProtoMessage() {}
 
 func (x *ReplaceMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[24]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1878,7 +1966,7 @@ func (x *ReplaceMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceMemberResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceMemberResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ReplaceMemberResponse) GetCluster() *ClusterStatus {
@@ -1898,7 +1986,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[25]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1910,7 +1998,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[25]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1923,7 +2011,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *TransferLeaderRequest) GetName() string {
@@ -1942,7 +2030,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_lkactor_v1_admin_proto_msgTypes[26]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1954,7 +2042,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_admin_proto_msgTypes[26]
+	mi := &file_lkactor_v1_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1967,7 +2055,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_lkactor_v1_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TransferLeaderResponse) GetCluster() *ClusterStatus {
@@ -2009,7 +2097,7 @@ const file_lkactor_v1_admin_proto_rawDesc = "" +
 	"\x0e_previous_size\"\x0f\n" +
 	"\rBackupRequest\"$\n" +
 	"\x0eBackupResponse\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\"\xa1\x02\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"\xc2\x02\n" +
 	"\x12ReadHistoryRequest\x12.\n" +
 	"\x04from\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04from\x12*\n" +
 	"\x02to\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x02to\x12\x12\n" +
@@ -2018,14 +2106,23 @@ const file_lkactor_v1_admin_proto_rawDesc = "" +
 	"\x0esession_prefix\x18\t \x01(\tR\rsessionPrefix\x12\x1a\n" +
 	"\bproblems\x18\a \x01(\bR\bproblems\x12\x1d\n" +
 	"\n" +
-	"state_only\x18\b \x01(\bR\tstateOnlyJ\x04\b\x01\x10\x02J\x04\b\x02\x10\x03R\x06memberR\rfirst_command\"\xa2\x02\n" +
+	"state_only\x18\b \x01(\bR\tstateOnly\x12\x1f\n" +
+	"\vtotal_waits\x18\n" +
+	" \x01(\bR\n" +
+	"totalWaitsJ\x04\b\x01\x10\x02J\x04\b\x02\x10\x03R\x06memberR\rfirst_command\"\xcf\x02\n" +
 	"\x13ReadHistoryResponse\x12)\n" +
 	"\x06events\x18\x02 \x03(\v2\x11.lkactor.v1.EventR\x06events\x12\x1a\n" +
 	"\bwarnings\x18\x03 \x03(\tR\bwarnings\x120\n" +
 	"\x05first\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05first\x12.\n" +
 	"\x04last\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04last\x126\n" +
 	"\bposition\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\bposition\x12\x1e\n" +
-	"\vend_is_lost\x18\a \x01(\bR\tendIsLostJ\x04\b\x01\x10\x02R\x04data\"\x81\x01\n" +
+	"\vend_is_lost\x18\a \x01(\bR\tendIsLost\x12+\n" +
+	"\x05waits\x18\b \x03(\v2\x15.lkactor.v1.WaitTotalR\x05waitsJ\x04\b\x01\x10\x02R\x04data\"\x84\x01\n" +
+	"\tWaitTotal\x12\x12\n" +
+	"\x04lock\x18\x01 \x01(\tR\x04lock\x12\x14\n" +
+	"\x05count\x18\x02 \x01(\x04R\x05count\x12\x18\n" +
+	"\aseconds\x18\x03 \x01(\x01R\aseconds\x123\n" +
+	"\alongest\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\alongest\"\x81\x01\n" +
 	"\x0fListJobsRequest\x12.\n" +
 	"\x04from\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04from\x12*\n" +
 	"\x02to\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02to\x12\x12\n" +
@@ -2168,7 +2265,7 @@ func file_lkactor_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_lkactor_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_lkactor_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_lkactor_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_lkactor_v1_admin_proto_goTypes = []any{
 	(JobHealth)(0),                   // 0: lkactor.v1.JobHealth
 	(RunState)(0),                    // 1: lkactor.v1.RunState
@@ -2182,92 +2279,95 @@ var file_lkactor_v1_admin_proto_goTypes = []any{
 	(*BackupResponse)(nil),           // 9: lkactor.v1.BackupResponse
 	(*ReadHistoryRequest)(nil),       // 10: lkactor.v1.ReadHistoryRequest
 	(*ReadHistoryResponse)(nil),      // 11: lkactor.v1.ReadHistoryResponse
-	(*ListJobsRequest)(nil),          // 12: lkactor.v1.ListJobsRequest
-	(*ListJobsResponse)(nil),         // 13: lkactor.v1.ListJobsResponse
-	(*JobSummary)(nil),               // 14: lkactor.v1.JobSummary
-	(*JobRun)(nil),                   // 15: lkactor.v1.JobRun
-	(*TaskCounts)(nil),               // 16: lkactor.v1.TaskCounts
-	(*ClusterStatus)(nil),            // 17: lkactor.v1.ClusterStatus
-	(*Member)(nil),                   // 18: lkactor.v1.Member
-	(*GetClusterStatusRequest)(nil),  // 19: lkactor.v1.GetClusterStatusRequest
-	(*GetClusterStatusResponse)(nil), // 20: lkactor.v1.GetClusterStatusResponse
-	(*AddMemberRequest)(nil),         // 21: lkactor.v1.AddMemberRequest
-	(*AddMemberResponse)(nil),        // 22: lkactor.v1.AddMemberResponse
-	(*RemoveMemberRequest)(nil),      // 23: lkactor.v1.RemoveMemberRequest
-	(*RemoveMemberResponse)(nil),     // 24: lkactor.v1.RemoveMemberResponse
-	(*ReplaceMemberRequest)(nil),     // 25: lkactor.v1.ReplaceMemberRequest
-	(*ReplaceMemberResponse)(nil),    // 26: lkactor.v1.ReplaceMemberResponse
-	(*TransferLeaderRequest)(nil),    // 27: lkactor.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),   // 28: lkactor.v1.TransferLeaderResponse
-	(*Lease)(nil),                    // 29: lkactor.v1.Lease
-	(*timestamppb.Timestamp)(nil),    // 30: google.protobuf.Timestamp
-	(*Event)(nil),                    // 31: lkactor.v1.Event
-	(*SessionInfo)(nil),              // 32: lkactor.v1.SessionInfo
+	(*WaitTotal)(nil),                // 12: lkactor.v1.WaitTotal
+	(*ListJobsRequest)(nil),          // 13: lkactor.v1.ListJobsRequest
+	(*ListJobsResponse)(nil),         // 14: lkactor.v1.ListJobsResponse
+	(*JobSummary)(nil),               // 15: lkactor.v1.JobSummary
+	(*JobRun)(nil),                   // 16: lkactor.v1.JobRun
+	(*TaskCounts)(nil),               // 17: lkactor.v1.TaskCounts
+	(*ClusterStatus)(nil),            // 18: lkactor.v1.ClusterStatus
+	(*Member)(nil),                   // 19: lkactor.v1.Member
+	(*GetClusterStatusRequest)(nil),  // 20: lkactor.v1.GetClusterStatusRequest
+	(*GetClusterStatusResponse)(nil), // 21: lkactor.v1.GetClusterStatusResponse
+	(*AddMemberRequest)(nil),         // 22: lkactor.v1.AddMemberRequest
+	(*AddMemberResponse)(nil),        // 23: lkactor.v1.AddMemberResponse
+	(*RemoveMemberRequest)(nil),      // 24: lkactor.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil),     // 25: lkactor.v1.RemoveMemberResponse
+	(*ReplaceMemberRequest)(nil),     // 26: lkactor.v1.ReplaceMemberRequest
+	(*ReplaceMemberResponse)(nil),    // 27: lkactor.v1.ReplaceMemberResponse
+	(*TransferLeaderRequest)(nil),    // 28: lkactor.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),   // 29: lkactor.v1.TransferLeaderResponse
+	(*Lease)(nil),                    // 30: lkactor.v1.Lease
+	(*timestamppb.Timestamp)(nil),    // 31: google.protobuf.Timestamp
+	(*Event)(nil),                    // 32: lkactor.v1.Event
 	(*durationpb.Duration)(nil),      // 33: google.protobuf.Duration
+	(*SessionInfo)(nil),              // 34: lkactor.v1.SessionInfo
 }
 var file_lkactor_v1_admin_proto_depIdxs = []int32{
-	29, // 0: lkactor.v1.RevokeResponse.lease:type_name -> lkactor.v1.Lease
-	29, // 1: lkactor.v1.RevokeSessionResponse.leases:type_name -> lkactor.v1.Lease
-	30, // 2: lkactor.v1.ReadHistoryRequest.from:type_name -> google.protobuf.Timestamp
-	30, // 3: lkactor.v1.ReadHistoryRequest.to:type_name -> google.protobuf.Timestamp
-	31, // 4: lkactor.v1.ReadHistoryResponse.events:type_name -> lkactor.v1.Event
-	30, // 5: lkactor.v1.ReadHistoryResponse.first:type_name -> google.protobuf.Timestamp
-	30, // 6: lkactor.v1.ReadHistoryResponse.last:type_name -> google.protobuf.Timestamp
-	30, // 7: lkactor.v1.ReadHistoryResponse.position:type_name -> google.protobuf.Timestamp
-	30, // 8: lkactor.v1.ListJobsRequest.from:type_name -> google.protobuf.Timestamp
-	30, // 9: lkactor.v1.ListJobsRequest.to:type_name -> google.protobuf.Timestamp
-	30, // 10: lkactor.v1.ListJobsResponse.position:type_name -> google.protobuf.Timestamp
-	14, // 11: lkactor.v1.ListJobsResponse.jobs:type_name -> lkactor.v1.JobSummary
-	15, // 12: lkactor.v1.ListJobsResponse.runs:type_name -> lkactor.v1.JobRun
-	30, // 13: lkactor.v1.ListJobsResponse.since:type_name -> google.protobuf.Timestamp
-	0,  // 14: lkactor.v1.JobSummary.health:type_name -> lkactor.v1.JobHealth
-	15, // 15: lkactor.v1.JobSummary.last_run:type_name -> lkactor.v1.JobRun
-	30, // 16: lkactor.v1.JobSummary.last_success:type_name -> google.protobuf.Timestamp
-	15, // 17: lkactor.v1.JobSummary.last_failure:type_name -> lkactor.v1.JobRun
-	15, // 18: lkactor.v1.JobSummary.oldest_open:type_name -> lkactor.v1.JobRun
-	16, // 19: lkactor.v1.JobSummary.tasks:type_name -> lkactor.v1.TaskCounts
-	32, // 20: lkactor.v1.JobRun.session:type_name -> lkactor.v1.SessionInfo
-	1,  // 21: lkactor.v1.JobRun.state:type_name -> lkactor.v1.RunState
-	30, // 22: lkactor.v1.JobRun.started:type_name -> google.protobuf.Timestamp
-	30, // 23: lkactor.v1.JobRun.ended:type_name -> google.protobuf.Timestamp
-	33, // 24: lkactor.v1.JobRun.waited:type_name -> google.protobuf.Duration
-	33, // 25: lkactor.v1.JobRun.worked:type_name -> google.protobuf.Duration
-	30, // 26: lkactor.v1.ClusterStatus.leader_since:type_name -> google.protobuf.Timestamp
-	18, // 27: lkactor.v1.ClusterStatus.members:type_name -> lkactor.v1.Member
-	18, // 28: lkactor.v1.ClusterStatus.not_added:type_name -> lkactor.v1.Member
-	33, // 29: lkactor.v1.Member.clock_skew:type_name -> google.protobuf.Duration
-	17, // 30: lkactor.v1.GetClusterStatusResponse.cluster:type_name -> lkactor.v1.ClusterStatus
-	17, // 31: lkactor.v1.AddMemberResponse.cluster:type_name -> lkactor.v1.ClusterStatus
-	17, // 32: lkactor.v1.RemoveMemberResponse.cluster:type_name -> lkactor.v1.ClusterStatus
-	17, // 33: lkactor.v1.ReplaceMemberResponse.cluster:type_name -> lkactor.v1.ClusterStatus
-	17, // 34: lkactor.v1.TransferLeaderResponse.cluster:type_name -> lkactor.v1.ClusterStatus
-	2,  // 35: lkactor.v1.AdminService.Revoke:input_type -> lkactor.v1.RevokeRequest
-	4,  // 36: lkactor.v1.AdminService.RevokeSession:input_type -> lkactor.v1.RevokeSessionRequest
-	6,  // 37: lkactor.v1.AdminService.Resize:input_type -> lkactor.v1.ResizeRequest
-	8,  // 38: lkactor.v1.AdminService.Backup:input_type -> lkactor.v1.BackupRequest
-	10, // 39: lkactor.v1.AdminService.ReadHistory:input_type -> lkactor.v1.ReadHistoryRequest
-	12, // 40: lkactor.v1.AdminService.ListJobs:input_type -> lkactor.v1.ListJobsRequest
-	19, // 41: lkactor.v1.AdminService.GetClusterStatus:input_type -> lkactor.v1.GetClusterStatusRequest
-	21, // 42: lkactor.v1.AdminService.AddMember:input_type -> lkactor.v1.AddMemberRequest
-	23, // 43: lkactor.v1.AdminService.RemoveMember:input_type -> lkactor.v1.RemoveMemberRequest
-	25, // 44: lkactor.v1.AdminService.ReplaceMember:input_type -> lkactor.v1.ReplaceMemberRequest
-	27, // 45: lkactor.v1.AdminService.TransferLeader:input_type -> lkactor.v1.TransferLeaderRequest
-	3,  // 46: lkactor.v1.AdminService.Revoke:output_type -> lkactor.v1.RevokeResponse
-	5,  // 47: lkactor.v1.AdminService.RevokeSession:output_type -> lkactor.v1.RevokeSessionResponse
-	7,  // 48: lkactor.v1.AdminService.Resize:output_type -> lkactor.v1.ResizeResponse
-	9,  // 49: lkactor.v1.AdminService.Backup:output_type -> lkactor.v1.BackupResponse
-	11, // 50: lkactor.v1.AdminService.ReadHistory:output_type -> lkactor.v1.ReadHistoryResponse
-	13, // 51: lkactor.v1.AdminService.ListJobs:output_type -> lkactor.v1.ListJobsResponse
-	20, // 52: lkactor.v1.AdminService.GetClusterStatus:output_type -> lkactor.v1.GetClusterStatusResponse
-	22, // 53: lkactor.v1.AdminService.AddMember:output_type -> lkactor.v1.AddMemberResponse
-	24, // 54: lkactor.v1.AdminService.RemoveMember:output_type -> lkactor.v1.RemoveMemberResponse
-	26, // 55: lkactor.v1.AdminService.ReplaceMember:output_type -> lkactor.v1.ReplaceMemberResponse
-	28, // 56: lkactor.v1.AdminService.TransferLeader:output_type -> lkactor.v1.TransferLeaderResponse
-	46, // [46:57] is the sub-list for method output_type
-	35, // [35:46] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	30, // 0: lkactor.v1.RevokeResponse.lease:type_name -> lkactor.v1.Lease
+	30, // 1: lkactor.v1.RevokeSessionResponse.leases:type_name -> lkactor.v1.Lease
+	31, // 2: lkactor.v1.ReadHistoryRequest.from:type_name -> google.protobuf.Timestamp
+	31, // 3: lkactor.v1.ReadHistoryRequest.to:type_name -> google.protobuf.Timestamp
+	32, // 4: lkactor.v1.ReadHistoryResponse.events:type_name -> lkactor.v1.Event
+	31, // 5: lkactor.v1.ReadHistoryResponse.first:type_name -> google.protobuf.Timestamp
+	31, // 6: lkactor.v1.ReadHistoryResponse.last:type_name -> google.protobuf.Timestamp
+	31, // 7: lkactor.v1.ReadHistoryResponse.position:type_name -> google.protobuf.Timestamp
+	12, // 8: lkactor.v1.ReadHistoryResponse.waits:type_name -> lkactor.v1.WaitTotal
+	33, // 9: lkactor.v1.WaitTotal.longest:type_name -> google.protobuf.Duration
+	31, // 10: lkactor.v1.ListJobsRequest.from:type_name -> google.protobuf.Timestamp
+	31, // 11: lkactor.v1.ListJobsRequest.to:type_name -> google.protobuf.Timestamp
+	31, // 12: lkactor.v1.ListJobsResponse.position:type_name -> google.protobuf.Timestamp
+	15, // 13: lkactor.v1.ListJobsResponse.jobs:type_name -> lkactor.v1.JobSummary
+	16, // 14: lkactor.v1.ListJobsResponse.runs:type_name -> lkactor.v1.JobRun
+	31, // 15: lkactor.v1.ListJobsResponse.since:type_name -> google.protobuf.Timestamp
+	0,  // 16: lkactor.v1.JobSummary.health:type_name -> lkactor.v1.JobHealth
+	16, // 17: lkactor.v1.JobSummary.last_run:type_name -> lkactor.v1.JobRun
+	31, // 18: lkactor.v1.JobSummary.last_success:type_name -> google.protobuf.Timestamp
+	16, // 19: lkactor.v1.JobSummary.last_failure:type_name -> lkactor.v1.JobRun
+	16, // 20: lkactor.v1.JobSummary.oldest_open:type_name -> lkactor.v1.JobRun
+	17, // 21: lkactor.v1.JobSummary.tasks:type_name -> lkactor.v1.TaskCounts
+	34, // 22: lkactor.v1.JobRun.session:type_name -> lkactor.v1.SessionInfo
+	1,  // 23: lkactor.v1.JobRun.state:type_name -> lkactor.v1.RunState
+	31, // 24: lkactor.v1.JobRun.started:type_name -> google.protobuf.Timestamp
+	31, // 25: lkactor.v1.JobRun.ended:type_name -> google.protobuf.Timestamp
+	33, // 26: lkactor.v1.JobRun.waited:type_name -> google.protobuf.Duration
+	33, // 27: lkactor.v1.JobRun.worked:type_name -> google.protobuf.Duration
+	31, // 28: lkactor.v1.ClusterStatus.leader_since:type_name -> google.protobuf.Timestamp
+	19, // 29: lkactor.v1.ClusterStatus.members:type_name -> lkactor.v1.Member
+	19, // 30: lkactor.v1.ClusterStatus.not_added:type_name -> lkactor.v1.Member
+	33, // 31: lkactor.v1.Member.clock_skew:type_name -> google.protobuf.Duration
+	18, // 32: lkactor.v1.GetClusterStatusResponse.cluster:type_name -> lkactor.v1.ClusterStatus
+	18, // 33: lkactor.v1.AddMemberResponse.cluster:type_name -> lkactor.v1.ClusterStatus
+	18, // 34: lkactor.v1.RemoveMemberResponse.cluster:type_name -> lkactor.v1.ClusterStatus
+	18, // 35: lkactor.v1.ReplaceMemberResponse.cluster:type_name -> lkactor.v1.ClusterStatus
+	18, // 36: lkactor.v1.TransferLeaderResponse.cluster:type_name -> lkactor.v1.ClusterStatus
+	2,  // 37: lkactor.v1.AdminService.Revoke:input_type -> lkactor.v1.RevokeRequest
+	4,  // 38: lkactor.v1.AdminService.RevokeSession:input_type -> lkactor.v1.RevokeSessionRequest
+	6,  // 39: lkactor.v1.AdminService.Resize:input_type -> lkactor.v1.ResizeRequest
+	8,  // 40: lkactor.v1.AdminService.Backup:input_type -> lkactor.v1.BackupRequest
+	10, // 41: lkactor.v1.AdminService.ReadHistory:input_type -> lkactor.v1.ReadHistoryRequest
+	13, // 42: lkactor.v1.AdminService.ListJobs:input_type -> lkactor.v1.ListJobsRequest
+	20, // 43: lkactor.v1.AdminService.GetClusterStatus:input_type -> lkactor.v1.GetClusterStatusRequest
+	22, // 44: lkactor.v1.AdminService.AddMember:input_type -> lkactor.v1.AddMemberRequest
+	24, // 45: lkactor.v1.AdminService.RemoveMember:input_type -> lkactor.v1.RemoveMemberRequest
+	26, // 46: lkactor.v1.AdminService.ReplaceMember:input_type -> lkactor.v1.ReplaceMemberRequest
+	28, // 47: lkactor.v1.AdminService.TransferLeader:input_type -> lkactor.v1.TransferLeaderRequest
+	3,  // 48: lkactor.v1.AdminService.Revoke:output_type -> lkactor.v1.RevokeResponse
+	5,  // 49: lkactor.v1.AdminService.RevokeSession:output_type -> lkactor.v1.RevokeSessionResponse
+	7,  // 50: lkactor.v1.AdminService.Resize:output_type -> lkactor.v1.ResizeResponse
+	9,  // 51: lkactor.v1.AdminService.Backup:output_type -> lkactor.v1.BackupResponse
+	11, // 52: lkactor.v1.AdminService.ReadHistory:output_type -> lkactor.v1.ReadHistoryResponse
+	14, // 53: lkactor.v1.AdminService.ListJobs:output_type -> lkactor.v1.ListJobsResponse
+	21, // 54: lkactor.v1.AdminService.GetClusterStatus:output_type -> lkactor.v1.GetClusterStatusResponse
+	23, // 55: lkactor.v1.AdminService.AddMember:output_type -> lkactor.v1.AddMemberResponse
+	25, // 56: lkactor.v1.AdminService.RemoveMember:output_type -> lkactor.v1.RemoveMemberResponse
+	27, // 57: lkactor.v1.AdminService.ReplaceMember:output_type -> lkactor.v1.ReplaceMemberResponse
+	29, // 58: lkactor.v1.AdminService.TransferLeader:output_type -> lkactor.v1.TransferLeaderResponse
+	48, // [48:59] is the sub-list for method output_type
+	37, // [37:48] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_admin_proto_init() }
@@ -2284,7 +2384,7 @@ func file_lkactor_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lkactor_v1_admin_proto_rawDesc), len(file_lkactor_v1_admin_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   27,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

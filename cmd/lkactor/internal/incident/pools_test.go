@@ -62,6 +62,20 @@ func TestExplainNamesASize(t *testing.T) {
 	}
 }
 
+// These waits are uneventful, so the search returns only their totals.
+func TestProblemsRankTheWaitsUnderEachSize(t *testing.T) {
+	r := newRecorder(t)
+	r.request("first", 1, slot(4))
+	r.resize("P", new(uint32(1)))
+	for _, turn := range [][2]string{{"first", "second"}, {"second", "third"}} {
+		r.request(turn[1], 1, slot(4))
+		r.close(turn[0])
+	}
+	r.resize("P", new(uint32(2)))
+	r.close("third")
+	r.explain(r.soFar(), "P: 2s in 2 waits, longest 1s\n    2s of that while resized to 1 by", "!resized to 2")
+}
+
 func TestIdlePoolGetsNoAllClear(t *testing.T) {
 	for size, want := range map[uint32]string{0: "But P is still paused", 2: "No event matches"} {
 		r := newRecorder(t)

@@ -10,6 +10,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/escape"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 // maxRankedLocks is the number of locks that a ranking lists.
@@ -38,12 +39,7 @@ type lockWaits struct {
 
 // Add applies the next event. It needs the events before From too, and all resizes.
 func (w *Waits) Add(e *Event) {
-	if w.queued == nil {
-		w.queued = make(map[holder]Time)
-		w.locks = make(map[string]*lockWaits)
-		w.pools = make(map[string]*poolWaits)
-		w.sets = make(map[string]map[string]float64)
-	}
+	w.init()
 	key := holder{e.Lock, e.Client}
 	switch e.Kind {
 	case Queued:
@@ -79,13 +75,44 @@ func (w *Waits) Add(e *Event) {
 	}
 }
 
+func (w *Waits) init() {
+	if w.queued == nil {
+		w.queued = make(map[holder]Time)
+		w.locks = make(map[string]*lockWaits)
+		w.pools = make(map[string]*poolWaits)
+		w.sets = make(map[string]map[string]float64)
+	}
+}
+
+// AddTotal adds waits that a search has left out of its events.
+func (w *Waits) AddTotal(t *pb.WaitTotal) {
+	w.init()
+	l := w.lock(t.Lock)
+	l.count += int(t.Count)
+	l.total += t.Seconds
+	l.longest = max(l.longest, t.Longest.AsDuration().Seconds())
+	if size := w.pool(t.Lock).current; size != nil {
+		size.seconds += t.Seconds
+	}
+}
+
+func (w *Waits) lock(name string) *lockWaits {
+	if w.locks[name] == nil {
+		w.locks[name] = &lockWaits{name: name}
+	}
+	return w.locks[name]
+}
+
+func (w *Waits) pool(lock string) *poolWaits {
+	if w.pools[lock] == nil {
+		w.pools[lock] = new(poolWaits)
+	}
+	return w.pools[lock]
+}
+
 // poolAt returns the waiting at a lock by size, counted up to the given time.
 func (w *Waits) poolAt(lock string, at Time) *poolWaits {
-	pool := w.pools[lock]
-	if pool == nil {
-		pool = new(poolWaits)
-		w.pools[lock] = pool
-	}
+	pool := w.pool(lock)
 	pool.advance(w.From, at)
 	return pool
 }
@@ -112,11 +139,7 @@ func (w *Waits) end(key holder, at Time) (seconds float64) {
 	if waited <= 0 {
 		return earlier
 	}
-	l := w.locks[key.lock]
-	if l == nil {
-		l = &lockWaits{name: key.lock}
-		w.locks[key.lock] = l
-	}
+	l := w.lock(key.lock)
 	if earlier == 0 {
 		l.count++
 	}

@@ -1,0 +1,119 @@
+package history_test
+
+import (
+	"fmt"
+	"maps"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/leasekeeper/lkactor/sequencer/access"
+	"github.com/leasekeeper/lkactor/sequencer/pb"
+)
+
+// grantedWaits returns the number and the milliseconds of the waits that ended in a grant, by lock.
+func (r result) grantedWaits() map[string][2]int64 {
+	totals := make(map[string][2]int64)
+	add := func(lock string, count int64, d time.Duration) {
+		totals[lock] = [2]int64{totals[lock][0] + count, totals[lock][1] + d.Round(time.Millisecond).Milliseconds()}
+	}
+	queued := make(map[[2]string]time.Time)
+	for _, e := range r.Events {
+		key := [2]string{e.Lock, e.Session.GetId()}
+		start, wasQueued := queued[key]
+		switch e.Type {
+		case pb.EventType_EVENT_TYPE_QUEUED:
+			queued[key] = e.Time.AsTime()
+		case pb.EventType_EVENT_TYPE_GRANTED:
+			if wasQueued {
+				add(e.Lock, 1, e.Time.AsTime().Sub(start))
+			}
+			delete(queued, key)
+		case pb.EventType_EVENT_TYPE_WITHDRAWN:
+			delete(queued, key)
+		}
+	}
+	for _, total := range r.Waits {
+		add(total.Lock, int64(total.Count), time.Duration(total.Seconds*float64(time.Second)))
+	}
+	return totals
+}
+
+// runPool runs jobs of one second through a pool of two slots, with five of them waiting.
+func (s *service) runPool(user string, jobs int, between func(i int)) {
+	var open []string
+	for i := range jobs + 7 {
+		if i < jobs {
+			id := s.open(user, "job", time.Hour)
+			s.acquire(id, &pb.AcquireRequest{Locks: []*pb.Claim{
+				{Lock: fmt.Sprint(user, "/table/", i)},
+				{Lock: user + "/pool", Mode: pb.Mode_MODE_SHARED, Limit: 2},
+			}})
+			open = append(open, id)
+		}
+		s.tick(time.Second / 2)
+		if i >= 7 {
+			s.send(user, &pb.CloseSessionRequest{SessionId: open[0]})
+			open = open[1:]
+		}
+		between(i)
+	}
+}
+
+func TestTotalsAndEventsHaveEveryWaitOnce(t *testing.T) {
+	compare := func(t *testing.T, s *service, dirs []string) (omitted int) {
+		from, to := timestamppb.New(origin.Add(s.now/3)), timestamppb.New(origin.Add(s.now*2/3))
+		for _, user := range []*access.User{access.Local(), viewer("eve", "red/")} {
+			for _, req := range []*pb.ReadHistoryRequest{{Problems: true}, {Problems: true, From: from, To: to}} {
+				want := search(t, req, user, dirs...)
+				req = proto.CloneOf(req)
+				req.TotalWaits = true
+				got := search(t, req, user, dirs...)
+				if !maps.Equal(got.grantedWaits(), want.grantedWaits()) || want.Waits != nil {
+					t.Errorf("%v for %q: got %v, want %v", req, user.Name, got.grantedWaits(), want.grantedWaits())
+				}
+				omitted += len(got.Waits)
+			}
+		}
+		return omitted
+	}
+	forEachHistory(t, func(t *testing.T, s *service, dirs []string) { compare(t, s, dirs) })
+
+	s, members, dirs := newService(t, 2)
+	for _, user := range []string{"red", "blue", "red"} {
+		s.runPool(user, 100, func(i int) {
+			switch {
+			case i%30 == 0:
+				members[i%4/2].EndFile()
+			case i == 40:
+				must(t, members[0].Stop())
+			case i == 70:
+				members[0].Start()
+			}
+		})
+	}
+	for _, m := range members {
+		must(t, m.Stop())
+	}
+	if compare(t, s, dirs) == 0 {
+		t.Error("no search has returned totals")
+	}
+}
+
+func TestSearchForProblemsLeavesAFullPoolOut(t *testing.T) {
+	s, members, dirs := newService(t, 1)
+	members[0].FileBytes = 1 << 30
+	s.runPool("red", 1000, func(int) {})
+	must(t, members[0].Stop())
+
+	got := search(t, &pb.ReadHistoryRequest{Problems: true, TotalWaits: true}, access.Local(), dirs...)
+	if len(got.Events) > 50 || got.grantedWaits()["red/pool"][0] != 998 {
+		t.Errorf("got %d events, and the waits %v", len(got.Events), got.grantedWaits())
+	}
+	req := &pb.ReadHistoryRequest{Problems: true, TotalWaits: true, To: timestamppb.New(origin.Add(100 * time.Second))}
+	if total := search(t, req, access.Local(), dirs...).Waits[0]; total.Count > 200 || total.Longest.AsDuration() > 4*time.Second {
+		t.Errorf("the first 100 s have the total %v", total)
+	}
+}
