@@ -144,6 +144,10 @@ func TestJobsThatGaveUpInABacklogAreCounted(t *testing.T) {
 	s.apply(&pb.Request{Op: &pb.Request_OpenSession{OpenSession: open}}, "id")
 	s.finish("id", &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_KIND_FAILED}, 0)
 	s.explain("--problems", `"mail": 1,744 times`, "gave up waiting")
+	s.ask("other", claims("L")...)
+	s.finish("other", succeeded, 1)
+	s.explain("--problems --lock L", "Inconclusive", `runs of "mail" gave up in their client's backlog`)
+	s.explain("--problems --lock L --session other", "No problems found")
 }
 
 func TestRecoveredJobsStandApart(t *testing.T) {

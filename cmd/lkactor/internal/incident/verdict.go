@@ -79,8 +79,8 @@ type examination struct {
 	problems int
 	openRuns int // at the end of the period
 
-	gaps, outages, unknownWriters, unknownLeases tally
-	sessionLocks                                 map[string]bool // the locks that --session has used so far
+	gaps, outages, unknownWriters, unknownLeases, unknownLocks tally
+	sessionLocks                                               map[string]bool // the locks that --session has used so far
 }
 
 // A tally counts the limits of one kind, and describes the first.
@@ -128,6 +128,10 @@ func (x *examination) add(e *trace.Event) {
 		x.unknownLeases.add("token %d of %s wrote at %s without a lease, and may have lost that long before; "+
 			"pass --lock and an earlier --from to see how it ended", e.Token, escape.Terminal(e.Lock), e.At)
 	}
+	if f.problems && !involved && e.IsUnsent() && e.Involves("", f.client) {
+		x.unknownLocks.add("runs of %s gave up in their client's backlog at %s, and their locks are not recorded",
+			escape.Quoted(e.Client), e.At)
+	}
 	switch {
 	case e.Kind == trace.Gap:
 		x.gaps.add("from %s, %s", e.At, e.Text)
@@ -155,7 +159,7 @@ func (x *examination) verdict(hasState bool) verdict {
 	f := x.flags
 	v := verdict{byRole: f.remote && f.lock == "", limits: slices.Clone(x.log.Warnings)}
 	v.from, v.to = f.covered(x.log)
-	for _, t := range []tally{x.gaps, x.outages, x.unknownWriters, x.unknownLeases} {
+	for _, t := range []tally{x.gaps, x.outages, x.unknownWriters, x.unknownLeases, x.unknownLocks} {
 		if t.count > 0 {
 			v.limits = append(v.limits, t.String())
 		}
