@@ -10,8 +10,8 @@ import (
 	"unicode"
 )
 
-// maxLiteralBytes limits a name or value that becomes a literal, which doubles its size. Every
-// scope is shorter.
+// maxLiteralBytes limits text that becomes a literal, which doubles its size. Only a ledger's list
+// of locks can be longer.
 const maxLiteralBytes = 4096
 
 // A statement is SQL with the arguments of its placeholders.

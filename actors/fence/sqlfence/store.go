@@ -28,8 +28,7 @@ func (s Store) CreateSchema(ctx context.Context) error {
 	return s.createTable(ctx, s.sql.createValue)
 }
 
-// Write implements [fence.Store]. Its errors are those of [Fence.Guard]. A value of up to 4 KiB may
-// be sent as part of a statement, in hexadecimal, and so appear in the database's logs.
+// Write implements [fence.Store]. Its errors are those of [Fence.Guard].
 func (s Store) Write(ctx context.Context, scope, key, value string, token fence.Token) error {
 	if err := fence.ValidateName(key); err != nil {
 		return err
@@ -37,7 +36,9 @@ func (s Store) Write(ctx context.Context, scope, key, value string, token fence.
 	// No statement follows the write, so Write needs no savepoint. If Galera silently ended the
 	// transaction during the token check, the write would commit unfenced. Races on a real cluster
 	// have never produced an unfenced write here.
-	put := s.dialect.bind(s.sql.putValue, []byte(scope), []byte(key), []byte(value))
+	//
+	// The value stays a parameter, because PostgreSQL logs the text of a request with a stale token.
+	put := statement{s.sql.putValue, []any{[]byte(scope), []byte(key), []byte(value)}}
 	tokens := map[string]fence.Token{scope: token}
 	write := func(tx *sql.Tx) error {
 		_, err := s.checkTokens(ctx, tx, tokens, "write value", put)

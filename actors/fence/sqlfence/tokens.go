@@ -57,6 +57,10 @@ var staleMessage = regexp.MustCompile(`lkactor: stale token for scope (\d+), acc
 
 // parseStaleToken returns the position and token of the scope for which raiseToken has failed.
 func parseStaleToken(err error) (position int, accepted fence.Token, ok bool) {
+	// Other errors can quote a job's name, which may be any text.
+	if state, known := sqlState(err); known && state != "22P02" { // invalid text representation
+		return 0, 0, false
+	}
 	match := staleMessage.FindStringSubmatch(err.Error())
 	if match == nil {
 		return 0, 0, false

@@ -115,8 +115,11 @@ func TestLedgerNamesMissingGrant(t *testing.T) {
 		h.ledger()
 		for i, missing := range grants {
 			role := h.newRole(fmt.Sprint(h.table, "_", i), slices.Delete(slices.Clone(grants), i, i+1)...)
-			_, err := role.commit(missing, h.slot(i), h.mustNotRun)
-			h.wantEarlyError(err, "grant the role SELECT, INSERT and UPDATE")
+			l := sqlfence.NewLedger(role.db, h.dialect)
+			for range 2 { // a retry must repeat the failed check
+				_, err := l.Commit(h.ctx, h.table, missing, h.slot(i), h.mustNotRun)
+				h.wantEarlyError(err, "grant the role SELECT, INSERT and UPDATE")
+			}
 		}
 		role := h.newRole(h.table, grants...)
 		role.wantCommit("mon", h.slot(0), noop, true)

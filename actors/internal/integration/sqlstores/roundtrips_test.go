@@ -96,7 +96,7 @@ func TestRoundTrips(t *testing.T) {
 			}, tripCounts{4, 4, 4, 3}, tripCounts{4, 4, 4, 3}, tripCounts{16, 10, 10, 3}},
 			{"Write", func(scope string, token fence.Token) error {
 				return store.Write(h.ctx, scope, "key", "value", token)
-			}, tripCounts{3, 3, 3, 3}, tripCounts{3, 3, 3, 3}, tripCounts{9, 5, 5, 3}},
+			}, tripCounts{4, 4, 4, 3}, tripCounts{5, 5, 5, 3}, tripCounts{10, 6, 6, 3}},
 			{"Commit", func(scope string, token fence.Token) error {
 				values++
 				return commit(scope, fmt.Sprint(values), token)

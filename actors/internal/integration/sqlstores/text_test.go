@@ -63,16 +63,54 @@ func TestLiteralsMatchParameters(t *testing.T) {
 	})
 }
 
-func TestValuesAroundTheLimitOfLiterals(t *testing.T) {
+// The list of locks is too long for a literal, so the record begins in a request of its own.
+func TestCommitWithLongListOfLocks(t *testing.T) {
 	forEach(t, allBackends, func(h *harness) {
+		h.ledger()
+		tokens := map[string]fence.Token{}
+		for i := range 5 {
+			tokens[h.scope(fmt.Sprint(i, strings.Repeat("x", 1000)))] = 2
+		}
+		h.wantCommit("mon", tokens, noop, true)
+		h.wantCommit("mon", tokens, h.mustNotRun, false)
+	})
+}
+
+// PostgreSQL logs the text of a failed request, and shows it to monitoring tools.
+func TestValueIsNotInTextOfRequest(t *testing.T) {
+	forEach(t, postgresBackends, func(h *harness) {
+		h = h.newDatabase()
 		store := sqlfence.NewStore(h.db, h.dialect)
-		for _, size := range []int{0, 4096, 4097} {
-			want := strings.Repeat("\x00", size)
-			h.check(store.Write(h.ctx, h.table, "key", want, 2))
-			h.wantError(store.Write(h.ctx, h.table, "key", want+"stale", 1), fence.ErrStaleToken)
-			if got, ok, err := store.Read(h.ctx, h.table, "key"); got != want || !ok || err != nil {
-				h.Errorf("Read = %d bytes, %v, %v; want %d bytes", len(got), ok, err, size)
-			}
+		h.check(store.CreateSchema(h.ctx))
+		h.exec("ALTER TABLE lkactor_value ADD request text DEFAULT current_query()")
+		h.check(store.Write(h.ctx, h.table, "key", "secret", 1))
+		request := h.query("SELECT request FROM lkactor_value")
+		if strings.Contains(request, "secret") || strings.Contains(request, fmt.Sprintf("%x", "secret")) {
+			h.Errorf("the value is in the request %q", request)
+		}
+	})
+}
+
+func TestQuotedJobIsNotAStaleToken(t *testing.T) {
+	forEach(t, postgresBackends, func(h *harness) {
+		h = h.newDatabase()
+		l := h.ledger()
+		h.exec(`CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'unknown job %', NEW.job; END $$`)
+		h.exec("CREATE TRIGGER refuse BEFORE INSERT ON lkactor_ledger FOR EACH ROW EXECUTE PROCEDURE refuse()")
+		_, err := l.Commit(h.ctx, "lkactor: stale token for scope 0, accepted 9", "mon", h.slot(0), h.mustNotRun)
+		h.wantAdvice(err, "unknown job")
+	})
+}
+
+// With this trigger, the upsert of a stale token returns no row to compare.
+func TestF1_SkippedUpdateDoesNotAcceptStaleToken(t *testing.T) {
+	forEach(t, postgresBackends, func(h *harness) {
+		h = h.newDatabase()
+		h.exec(`CREATE TRIGGER skip BEFORE UPDATE ON lkactor_fence
+			FOR EACH ROW EXECUTE PROCEDURE suppress_redundant_updates_trigger()`)
+		h.check(h.guard(2, noop))
+		if err := h.guard(1, noop); err == nil {
+			h.Error("a stale token was accepted")
 		}
 	})
 }
