@@ -47,6 +47,8 @@ def relayed(request, postgres):
         lkactor.Ledger(conn).create_schema()
         yield conn, relay
     relay.done.result(TIMEOUT)
+    with psycopg.connect(postgres) as conn:  # the test may have altered the tables
+        conn.execute("DROP TABLE lkactor_fence, lkactor_ledger")
 
 
 @pytest.mark.parametrize("autocommit", [False, True])
@@ -88,3 +90,22 @@ def test_failure_to_finish_the_record_keeps_its_error(relayed):
     with pytest.raises((psycopg.errors.UndefinedTable, psycopg2.errors.UndefinedTable)):
         ledger.commit("job", "mon", ("a", 1), lambda cursor: cursor.execute("SET LOCAL search_path = pg_catalog"))
     assert ledger.commit("job", "mon", ("a", 1), lambda cursor: None)
+
+
+def test_skipped_update_does_not_accept_stale_token(relayed):
+    conn = relayed[0]
+    with lkactor.fenced(conn, ("a", 2)) as cursor:
+        cursor.execute(
+            "CREATE TRIGGER skip BEFORE UPDATE ON lkactor_fence "
+            "FOR EACH ROW EXECUTE PROCEDURE suppress_redundant_updates_trigger()"
+        )
+    with pytest.raises((psycopg.DataError, psycopg2.DataError)), lkactor.fenced(conn, ("a", 1)):
+        pass
+
+
+def test_quoted_job_is_not_a_stale_token(relayed):
+    conn = relayed[0]
+    with lkactor.fenced(conn, ("a", 1)) as cursor:
+        cursor.execute("ALTER TABLE lkactor_ledger ADD CHECK (job = 'load')")
+    with pytest.raises((psycopg.IntegrityError, psycopg2.IntegrityError)):
+        lkactor.Ledger(conn).commit("lkactor: stale token for scope 0, accepted 9", "mon", ("a", 1), pytest.fail)
