@@ -96,7 +96,6 @@ func (s *Server) serveMessage(r *http.Request, ws *websocket.Conn, data []byte) 
 		return false
 	}
 	defer x.end()
-	defer x.slowDown()
 	_ = x.serve(func(ctx context.Context) {
 		req, err := decode(x, &inbound{data, unmarshalBinary}, (*pb.Request)(nil))
 		if err != nil || !request.Is(req, request.Session) {
@@ -106,6 +105,7 @@ func (s *Server) serveMessage(r *http.Request, ws *websocket.Conn, data []byte) 
 		if err != nil {
 			resp = asError(err).Response()
 		}
+		x.slowDown() // after the response, it would delay the next request, which may keep a lease
 		encoded, err := binaryCodec{}.Marshal(&outbound{resp, x})
 		_ = x.conn.socket.SetWriteDeadline(time.Now().Add(writeTimeout))
 		answered = err == nil && ws.Write(context.Background(), websocket.MessageBinary, encoded) == nil

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/coder/websocket"
@@ -247,6 +248,41 @@ func TestWebSocketCountsAsACallOnlyDuringARequest(t *testing.T) {
 	calls.Add(1 << 20)
 	if resp := send(keepAliveRequest(id)); resp != nil {
 		t.Errorf("beyond the limit of calls: %v", resp)
+	}
+}
+
+func TestWebSocketDelaysARejectionButNotTheNextRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := startOn(t, newPipeListener(), Config{Authenticate: func(r *http.Request) (*access.User, error) {
+			user, err := byRole(r)
+			user.Quota.Sessions = 1
+			return user, err
+		}}).as("user")
+		id := h.hold("L")
+		_, send := h.webSocket()
+		for range 5 {
+			h.server.usageOf("user").rejections.ReserveN(time.Now(), rejectionRate)
+		}
+
+		began := time.Now()
+		resp := send(&pb.Request{Op: &pb.Request_OpenSession{OpenSession: &pb.OpenSessionRequest{Name: "second"}}})
+		if took := time.Since(began); resp.GetError() == nil || took != maxRejectionDelay {
+			t.Errorf("beyond the quota: %v after %v", resp, took)
+		}
+		began = time.Now()
+		resp = send(keepAliveRequest(id))
+		if took := time.Since(began); resp.GetKeepAlive() == nil || took != 0 {
+			t.Errorf("the next request: %v after %v", resp, took)
+		}
+	})
+}
+
+func TestWebSocketIsRefusedBeyondTheLimitOfConnections(t *testing.T) {
+	t.Parallel()
+	h := start(t, Config{Authenticate: byRole}).as("user")
+	h.server.usageOf("user").conns.Add(1 << 20)
+	if _, _, err := h.dialWebSocket(); err == nil {
+		t.Error("the server has accepted the WebSocket")
 	}
 }
 
