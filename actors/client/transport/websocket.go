@@ -20,6 +20,9 @@ const (
 	// redialAfter is the least time between two dials of a WebSocket. It limits the cost of a proxy
 	// that refuses them, and of callers whose timeouts keep closing them.
 	redialAfter = 10 * time.Second
+	// maxSocketAge is when a WebSocket is closed after its next response. A proxy that reloads, or
+	// drains a member, waits for its tunnels to end, and a busy client's is never idle.
+	maxSocketAge = time.Minute
 )
 
 // A shortcut sends the requests of sessions that come one at a time, and so share no batch. An HTTP
@@ -41,8 +44,9 @@ type shortcut struct {
 
 type socket struct {
 	*websocket.Conn
-	close context.CancelFunc // does not block
-	idle  *time.Timer        // calls close
+	close  context.CancelFunc // does not block
+	idle   *time.Timer        // calls close
+	opened time.Time
 }
 
 // roundTrip sends a request of size bytes. Calls must not overlap.
@@ -50,7 +54,9 @@ func (s *shortcut) roundTrip(ctx context.Context, req *pb.Request, size int) (*p
 	if socket := s.socket.Load(); socket != nil && size <= pb.MaxWebSocketRequest {
 		resp, err := socket.roundTrip(ctx, req)
 		// Behind a load balancer, only a new call can get away from a member that has no leader.
-		if rejection := resp.GetError(); err != nil || rejection != nil && needsFailover(rejection) {
+		rejection := resp.GetError()
+		failed := err != nil || rejection != nil && needsFailover(rejection)
+		if failed || time.Since(socket.opened) > maxSocketAge {
 			s.socket.CompareAndSwap(socket, nil)
 			socket.close()
 		}
@@ -72,13 +78,13 @@ func (s *shortcut) roundTrip(ctx context.Context, req *pb.Request, size int) (*p
 	return resp, err
 }
 
-// run dials a WebSocket, and offers it until it fails, is idle or the conn is closed.
+// run dials a WebSocket, and offers it until it fails, is idle or old, or the conn is closed.
 func (s *shortcut) run() {
 	defer s.running.Store(false)
 	next := time.Now().Add(redialAfter)
 	if ws, err := s.dial(); err == nil {
 		open, cancel := context.WithCancel(s.conn.closed)
-		socket := &socket{Conn: ws, close: cancel, idle: time.AfterFunc(idleTimeout, cancel)}
+		socket := &socket{Conn: ws, close: cancel, idle: time.AfterFunc(idleTimeout, cancel), opened: time.Now()}
 		s.socket.Store(socket)
 		<-open.Done()
 		s.socket.Store(nil)

@@ -102,3 +102,15 @@ func TestCanceledRequestClosesItsWebSocket(t *testing.T) {
 		t.Errorf("the next response = %v, %v", resp, err)
 	}
 }
+
+func TestOldWebSocketEndsAfterItsResponse(t *testing.T) {
+	c, closed := busyConn(t, func() *pb.Response { return socketResponse })
+	c.sessions.shortcut.socket.Load().opened = time.Now().Add(-2 * maxSocketAge)
+	if resp, err := c.RoundTrip(t.Context(), releaseRequest); !proto.Equal(resp, socketResponse) {
+		t.Errorf("response = %v, %v", resp, err)
+	}
+	if c.sessions.shortcut.socket.Load() != nil {
+		t.Fatal("the WebSocket is still in use")
+	}
+	<-closed
+}
