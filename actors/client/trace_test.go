@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.opentelemetry.io/otel"
@@ -95,5 +96,25 @@ func TestGlobalProviderContinuesARemoteTraceButStartsNone(t *testing.T) {
 		remote := trace.ContextWithRemoteSpanContext(t.Context(), trace.SpanContextFromContext(local))
 		check(t, run(remote, c, claims("a"), noWork))
 		onlySpan(remote, t, recorder)
+	})
+}
+
+func TestSpanCoversTheWaitOfAParkedJob(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *actors.Engine, c *client.Client) {
+		acquire(t, open(t, c, "holder"), "L")
+		nothing := func(context.Context, *client.Group) error { return nil }
+		for c.Backlog() == 0 {
+			go run(t.Context(), c, claims("L"), nothing)
+			synctest.Wait()
+		}
+		ctx, recorder := startTrace(t)
+		runner := c.NewRunner(ctx, client.Job{Locks: claims("L"), Wait: time.Minute})
+		resumed := make(chan struct{})
+		runner.Park(ctx, func() { close(resumed) })
+		<-resumed
+		_, err := runner.Run(ctx, nothing)
+		wantError(t, err, client.ErrLocked)
+		span := onlySpan(ctx, t, recorder)
+		wantEqual(t, "duration", span.EndTime().Sub(span.StartTime()), time.Minute)
 	})
 }

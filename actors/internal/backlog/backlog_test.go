@@ -256,10 +256,13 @@ func TestParkedJobResumesWhenItHasStalled(t *testing.T) {
 		began := time.Now()
 		resumed := make(chan struct{})
 		nested.Park(func() { close(resumed) }, began.Add(time.Hour))
+		const progressAfter = maxStall / 2 // so the first check finds no stall
+		time.AfterFunc(progressAfter, func() { b.NewJob(Spec{}).End(true) })
 		<-resumed
 		err := nested.Wait(t.Context(), t.Context())
-		if waited := time.Since(began); !errors.Is(err, ErrStalled) || waited < maxStall || waited > 2*maxStall {
-			t.Errorf("after %v: %v", waited, err)
+		stalled := time.Since(began) - progressAfter
+		if !errors.Is(err, ErrStalled) || stalled < maxStall || stalled > 2*maxStall {
+			t.Errorf("after a stall of %v: %v", stalled, err)
 		}
 	})
 }
