@@ -32,6 +32,8 @@ func (f *filter) previewRun(l *line) {
 	hasOutcome := isEnd && bytes.Contains(l.text, []byte(`"outcome":{`))
 	succeeded := hasOutcome && bytes.Contains(l.text, []byte(`"outcome":{"kind":"OUTCOME_KIND_SUCCEEDED"`))
 	isCutShort := isLoss(l) || l.cause == pb.Cause_CAUSE_SESSION_EXPIRED || l.cause == pb.Cause_CAUSE_REVOKED
+	// Without an outcome, an orderly end of the work makes up for a failure too.
+	mayMakeGood := succeeded || isEnd && l.cause == pb.Cause_CAUSE_SESSION_CLOSED && f.hasWorked(l)
 	isFull := len(f.failing) >= maxFailingNames
 	switch {
 	case isCutShort, hasOutcome && !succeeded, l.kind == pb.EventType_EVENT_TYPE_REFUSED:
@@ -39,18 +41,27 @@ func (f *filter) previewRun(l *line) {
 		if !isFull {
 			f.failing[string(sessionName(l))] = true
 		}
-	case succeeded && isFull:
+	case l.kind == pb.EventType_EVENT_TYPE_WITHDRAWN && l.cause != pb.Cause_CAUSE_MOVED:
+		// However this run ends, it must not take the place of the next success.
 		f.sessions.add(string(l.session))
-	case succeeded && f.failing[string(sessionName(l))] && !f.sessions.has(l.session):
+	case mayMakeGood && isFull:
+		f.sessions.add(string(l.session))
+	case mayMakeGood && f.failing[string(sessionName(l))] && !f.sessions.has(l.session):
 		f.sessions.add(string(l.session))
 		// A success that the user cannot see must not take the place of the next visible success.
-		if _, isVisible := f.working[string(l.session)]; isVisible || f.view.seesAll {
+		if f.hasWorked(l) || f.view.seesAll {
 			delete(f.failing, string(sessionName(l)))
 		}
 	}
 	if isEnd {
 		f.previewLength(l, succeeded || !hasOutcome)
 	}
+}
+
+// hasWorked reports whether the session of a line has been granted a lock that the user may see.
+func (f *filter) hasWorked(l *line) bool {
+	_, ok := f.working[string(l.session)]
+	return ok
 }
 
 // previewLength follows a run that has ended well, if it is the longest of its job so far. A run that
