@@ -134,3 +134,18 @@ func TestOneCommandCanCloseTwoDeadlocks(t *testing.T) {
 	r.close("gate")
 	r.explain("", "2 deadlocks")
 }
+
+// A search for problems leaves out that the second session is open, so it is "job#2" only until it
+// moves.
+func TestSetThatSharesItsNameWaitsOnce(t *testing.T) {
+	s := newScript(t)
+	s.ask("job", claims("A")...)
+	s.ask("job'", claims("A", "B")...)
+	s.ask("b", claims("B")...)
+	s.end("job", 3)
+	s.ask("a", claims("A")...)
+	s.end("b", 2)
+	s.end("a", 1)
+	s.end("job'", 1)
+	s.explain(s.soFar(), "A: 4s in 1 wait, longest 4s")
+}

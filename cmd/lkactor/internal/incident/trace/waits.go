@@ -40,7 +40,9 @@ type lockWaits struct {
 // Add applies the next event. It needs the events before From too, and all resizes.
 func (w *Waits) Add(e *Event) {
 	w.init()
-	key := holder{e.Lock, e.Client}
+	// A set can get another name when it moves; see sessions. A plain log has no IDs.
+	client := cmp.Or(e.SessionID, e.Client)
+	key := holder{e.Lock, client}
 	switch e.Kind {
 	case Queued:
 		if _, ok := w.queued[key]; !ok {
@@ -48,18 +50,18 @@ func (w *Waits) Add(e *Event) {
 		}
 		w.queued[key] = e.At
 		if !e.requeued {
-			delete(w.sets, e.Client)
+			delete(w.sets, client)
 		}
 	case Moved:
-		if w.sets[e.Client] == nil {
-			w.sets[e.Client] = make(map[string]float64)
+		if w.sets[client] == nil {
+			w.sets[client] = make(map[string]float64)
 		}
-		w.sets[e.Client][e.Lock] = w.end(key, e.At)
+		w.sets[client][e.Lock] = w.end(key, e.At)
 	case Granted, Withdrawn, Replaced, Skipped:
 		w.end(key, e.At)
-		delete(w.sets[e.Client], e.Lock)
+		delete(w.sets[client], e.Lock)
 		if !e.Partial {
-			delete(w.sets, e.Client)
+			delete(w.sets, client)
 		}
 	case SizeSet, SizeRemoved:
 		w.poolAt(e.Lock, e.At).resize(e.Pool)
