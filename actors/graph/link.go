@@ -13,7 +13,7 @@ type node struct {
 	Result
 	index    int // in Graph.Tasks
 	children []*node
-	blocks   int    // the tasks with work that come after it, directly or not
+	blocks   int    // the tasks with work that come after it, directly or not; see countBlocked
 	missing  int    // the parents for which it still waits in this round
 	after    string // the task with work whose end let it begin
 	gaveUp   bool   // it has failed, and is not to be retried
@@ -69,23 +69,36 @@ func link(g *Graph) ([]*node, error) {
 	if len(sorted) < len(g.Tasks) {
 		return nil, fmt.Errorf("the tasks have a cycle: %s", strings.Join(findCycle(g.Tasks, byName), " after "))
 	}
-	countBlocked(sorted)
 	return sorted, checkPreparations(sorted)
 }
 
-// countBlocked sets the field blocks of each node. Several paths can lead to one task, so it needs
-// sets and not sums. Each pass counts 64 tasks, which keeps the memory linear.
+// countBlocked sets the field blocks of each node that is not done. Several paths can lead to one
+// task, so it needs sets and not sums. Each pass counts a fixed number of tasks, which keeps the
+// memory linear.
 func countBlocked(sorted []*node) {
-	reached := make([]uint64, len(sorted)) // the tasks of this pass, among the node and those after it
-	for first := 0; first < len(sorted); first += 64 {
-		for i, n := range slices.Backward(sorted[:min(first+64, len(sorted))]) {
-			var later uint64
+	const words, perPass = 16, 16 * 64
+	var pending []*node
+	for _, n := range sorted {
+		n.blocks = 0
+		if !n.Done() {
+			pending = append(pending, n)
+		}
+	}
+	// The tasks of this pass, among the node and those after it.
+	reached := make([][words]uint64, len(sorted))
+	for first := 0; first < len(pending); first += perPass {
+		for i, n := range slices.Backward(pending[:min(first+perPass, len(pending))]) {
+			var later [words]uint64
 			for _, child := range n.children {
-				later |= reached[child.index]
+				for w, word := range &reached[child.index] {
+					later[w] |= word
+				}
 			}
-			n.blocks += bits.OnesCount64(later)
-			if i >= first && !n.isJoin() {
-				later |= 1 << (i - first)
+			for _, word := range &later {
+				n.blocks += bits.OnesCount64(word)
+			}
+			if bit := i - first; bit >= 0 && !n.isJoin() {
+				later[bit/64] |= 1 << (bit % 64)
 			}
 			reached[n.index] = later
 		}

@@ -64,6 +64,7 @@ func (r *run) readRecords(ctx context.Context) error {
 			clear(n.excused[:])
 		}
 	}
+	countBlocked(r.nodes) // only now, because it is costly for many tasks and most may be done
 	return nil
 }
 
