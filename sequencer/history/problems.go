@@ -9,7 +9,8 @@ import (
 
 // This file finds the runs of jobs that a search for problems follows: those that went wrong, the
 // next success of each such job, those that may hang, and each job's longest run, by which the
-// reader judges whether another run hangs.
+// reader judges whether another run hangs. Of a graph's other tasks, the search selects only the
+// ends, which the reader counts.
 
 // maxFailingNames limits the jobs whose next success a filter looks for. Beyond that, it follows
 // every success.
@@ -78,7 +79,8 @@ func (f *filter) previewLength(l *line, endedWell bool) {
 	if !isTimed && len(f.longest) == maxTimedNames {
 		longest = longRun
 	}
-	if end.Sub(start) <= longest {
+	// Each run of a graph has new names for its tasks, which would crowd out those of other jobs.
+	if end.Sub(start) <= longest || isTask(l) {
 		return
 	}
 	f.sessions.add(string(l.session))
@@ -108,6 +110,11 @@ func (f *filter) matchesRun(l *line) bool {
 	return f.sessions.has(l.session) ||
 		l.kind == pb.EventType_EVENT_TYPE_GRANTED && f.lasting[string(f.claimKey(l))] == l.number
 }
+
+var taskLabel = []byte(`"` + pb.MetadataGraphTask + `":`)
+
+// isTask reports whether the session of a line is an attempt of a graph's task.
+func isTask(l *line) bool { return bytes.Contains(l.text, taskLabel) }
 
 // sessionName returns the name of a line's session, with the escape sequences of JSON.
 func sessionName(l *line) []byte {

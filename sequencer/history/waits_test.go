@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/leasekeeper/lkactor/sequencer/access"
@@ -115,5 +116,65 @@ func TestSearchForProblemsLeavesAFullPoolOut(t *testing.T) {
 	req := &pb.ReadHistoryRequest{Problems: true, TotalWaits: true, To: timestamppb.New(origin.Add(100 * time.Second))}
 	if total := search(t, req, access.Local(), dirs...).Waits[0]; total.Count > 200 || total.Longest.AsDuration() > 4*time.Second {
 		t.Errorf("the first 100 s have the total %v", total)
+	}
+}
+
+func TestSearchForProblemsSelectsOnlyTheEndsOfTasks(t *testing.T) {
+	s, members, dirs := newService(t, 1)
+	members[0].FileBytes = 1 << 30
+	const tasks = 100
+	for i := range tasks {
+		labels := map[string]string{pb.MetadataGraphTask: fmt.Sprint(i)}
+		req := &pb.OpenSessionRequest{Name: fmt.Sprint("g/1/", i), Metadata: labels}
+		id := s.send("red", req).GetOpenSession().SessionId
+		s.lock(id, "red/table")
+		s.tick(time.Second)
+		s.send("red", &pb.CloseSessionRequest{SessionId: id, Outcome: &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_KIND_SUCCEEDED}})
+	}
+	must(t, members[0].Stop())
+
+	req := &pb.ReadHistoryRequest{Problems: true}
+	got := search(t, req, access.Local(), dirs...)
+	if ends := len(got.ofType(pb.EventType_EVENT_TYPE_SESSION_ENDED)); ends != tasks || len(got.Events) > tasks+5 {
+		t.Errorf("got %d events, of which %d end a session", len(got.Events), ends)
+	}
+	if ends := search(t, req, viewer("eve", "blue/"), dirs...).ofType(pb.EventType_EVENT_TYPE_SESSION_ENDED); len(ends) > 0 {
+		t.Errorf("a viewer of other locks got %s", text(ends))
+	}
+}
+
+func TestTotalsOfAQueue(t *testing.T) {
+	for _, deadlock := range []bool{false, true} {
+		s, members, dirs := newService(t, 1)
+		members[0].FileBytes = 1 << 30
+		ask := func(lock string) (id string) {
+			id = s.open("red", "job", time.Hour)
+			s.lock(id, lock)
+			return id
+		}
+		holder := ask("red/L")
+		for _, wait := range []time.Duration{3 * time.Second, 2 * time.Second, time.Second} {
+			next := ask("red/L")
+			if deadlock && wait == 2*time.Second { // it may involve this wait, so the reader needs its events
+				a, b := ask("red/A"), ask("red/B")
+				s.lock(a, "red/B")
+				s.lock(b, "red/A")
+			}
+			s.tick(wait / 2)
+			s.tick(wait / 2)
+			s.send("red", &pb.CloseSessionRequest{SessionId: holder})
+			holder = next
+		}
+		must(t, members[0].Stop())
+
+		want := &pb.WaitTotal{Lock: "red/L", Count: 3, Seconds: 6, Longest: durationpb.New(3 * time.Second)}
+		if deadlock {
+			want.Count = 2
+			want.Seconds = 4
+		}
+		got := search(t, &pb.ReadHistoryRequest{Problems: true, TotalWaits: true}, access.Local(), dirs...).Waits
+		if len(got) != 1 || !proto.Equal(got[0], want) {
+			t.Errorf("with a deadlock %t: got %v, want %v", deadlock, got, want)
+		}
 	}
 }
