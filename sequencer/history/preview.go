@@ -74,7 +74,7 @@ func (f *filter) previewWait(l *line) {
 
 func (f *filter) endPreview() {
 	for _, lock := range f.waiting {
-		f.locks.add(lock)
+		f.locks.add([]byte(lock))
 	}
 	clear(f.waiting)
 }
@@ -82,13 +82,13 @@ func (f *filter) endPreview() {
 // follow follows the lock and the session of e, if the request is about them.
 func (f *filter) follow(e *pb.Event) {
 	if f.client != "" && IsCalled(e.Session, f.client) {
-		f.sessions.add(e.Session.Id)
-		f.locks.add(e.Lock)
+		f.sessions.add([]byte(e.Session.Id))
+		f.locks.add([]byte(e.Lock))
 	}
 	if f.sessionPrefix != "" && strings.HasPrefix(e.Session.GetName(), f.sessionPrefix) {
-		f.sessions.add(e.Session.Id)
+		f.sessions.add([]byte(e.Session.Id))
 	}
 	if f.problems && e.Type == pb.EventType_EVENT_TYPE_WRITE_REJECTED {
-		f.locks.add(e.Lock)
+		f.locks.add([]byte(e.Lock))
 	}
 }

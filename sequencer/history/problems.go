@@ -30,25 +30,30 @@ func (f *filter) previewRun(l *line) {
 	}
 	f.previewLease(l)
 	isEnd := l.kind == pb.EventType_EVENT_TYPE_SESSION_ENDED
-	hasOutcome := isEnd && bytes.Contains(l.text, []byte(`"outcome":{`))
-	succeeded := hasOutcome && bytes.Contains(l.text, []byte(`"outcome":{"kind":"OUTCOME_KIND_SUCCEEDED"`))
+	var outcome []byte
+	var hasOutcome bool
+	if isEnd {
+		// The key's opening quote is left out, because a search stops at every match of its first byte.
+		_, outcome, hasOutcome = bytes.Cut(l.text, []byte(`outcome":{`))
+	}
+	succeeded := bytes.HasPrefix(outcome, []byte(`"kind":"OUTCOME_KIND_SUCCEEDED"`))
 	isCutShort := isLoss(l) || l.cause == pb.Cause_CAUSE_SESSION_EXPIRED || l.cause == pb.Cause_CAUSE_REVOKED
 	// Without an outcome, an orderly end of the work makes up for a failure too.
 	mayMakeGood := succeeded || isEnd && l.cause == pb.Cause_CAUSE_SESSION_CLOSED && f.hasWorked(l)
 	isFull := len(f.failing) >= maxFailingNames
 	switch {
 	case isCutShort, hasOutcome && !succeeded, l.kind == pb.EventType_EVENT_TYPE_REFUSED:
-		f.sessions.add(string(l.session))
+		f.sessions.add(l.session)
 		if !isFull {
 			f.failing[string(sessionName(l))] = true
 		}
 	case l.kind == pb.EventType_EVENT_TYPE_WITHDRAWN && l.cause != pb.Cause_CAUSE_MOVED:
 		// However this run ends, it must not take the place of the next success.
-		f.sessions.add(string(l.session))
+		f.sessions.add(l.session)
 	case mayMakeGood && isFull:
-		f.sessions.add(string(l.session))
+		f.sessions.add(l.session)
 	case mayMakeGood && f.failing[string(sessionName(l))] && !f.sessions.has(l.session):
-		f.sessions.add(string(l.session))
+		f.sessions.add(l.session)
 		// A success that the user cannot see must not take the place of the next visible success.
 		if f.hasWorked(l) || f.view.seesAll {
 			delete(f.failing, string(sessionName(l)))
@@ -61,16 +66,17 @@ func (f *filter) previewRun(l *line) {
 
 // hasWorked reports whether the session of a line has been granted a lock that the user may see.
 func (f *filter) hasWorked(l *line) bool {
-	_, ok := f.working[string(l.session)]
+	_, ok := f.working[fingerprintOf(l.session)]
 	return ok
 }
 
 // previewLength follows a run that has ended well, if it is the longest of its job so far. A run that
 // began in an earlier file is followed anyway.
 func (f *filter) previewLength(l *line, endedWell bool) {
-	start, hasWorked := f.working[string(l.session)]
-	delete(f.working, string(l.session))
-	end := parseTime(l.time)
+	session := fingerprintOf(l.session)
+	start, hasWorked := f.working[session]
+	delete(f.working, session)
+	end := f.times.parse(l.time)
 	if !hasWorked || !endedWell || end.Before(f.from) {
 		return
 	}
@@ -79,36 +85,38 @@ func (f *filter) previewLength(l *line, endedWell bool) {
 	if !isTimed && len(f.longest) == maxTimedNames {
 		longest = longRun
 	}
+	length := time.Duration(end.UnixNano() - start)
 	// Each run of a graph has new names for its tasks, which would crowd out those of other jobs.
-	if end.Sub(start) <= longest || isTask(l) {
+	if length <= longest || isTask(l) {
 		return
 	}
-	f.sessions.add(string(l.session))
+	f.sessions.add(l.session)
 	if isTimed || len(f.longest) < maxTimedNames {
-		f.longest[string(name)] = end.Sub(start)
+		f.longest[string(name)] = length
 	}
 }
 
 // previewLease tracks the leases that outlast the file or the period, and when runs begin to work.
 func (f *filter) previewLease(l *line) {
 	isGrant := l.kind == pb.EventType_EVENT_TYPE_GRANTED
-	if !isGrant && l.kind != pb.EventType_EVENT_TYPE_LEASE_ENDED || !f.to.IsZero() && parseTime(l.time).After(f.to) {
+	if !isGrant && l.kind != pb.EventType_EVENT_TYPE_LEASE_ENDED || !f.to.IsZero() && f.times.parse(l.time).After(f.to) {
 		return
 	}
 	if !isGrant {
-		delete(f.lasting, string(f.claimKey(l)))
+		delete(f.lasting, fingerprintOf(f.claimKey(l)))
 		return
 	}
-	f.lasting[string(f.claimKey(l))] = l.number
-	if _, isWorking := f.working[string(l.session)]; !isWorking {
-		f.working[string(l.session)] = parseTime(l.time)
+	f.lasting[fingerprintOf(f.claimKey(l))] = l.number
+	session := fingerprintOf(l.session)
+	if _, isWorking := f.working[session]; !isWorking {
+		f.working[session] = f.times.parse(l.time).UnixNano()
 	}
 }
 
 // matchesRun reports whether a line belongs to a run that previewRun has found.
 func (f *filter) matchesRun(l *line) bool {
 	return f.sessions.has(l.session) ||
-		l.kind == pb.EventType_EVENT_TYPE_GRANTED && f.lasting[string(f.claimKey(l))] == l.number
+		l.kind == pb.EventType_EVENT_TYPE_GRANTED && f.lasting[fingerprintOf(f.claimKey(l))] == l.number
 }
 
 var taskLabel = []byte(`"` + pb.MetadataGraphTask + `":`)
@@ -118,7 +126,10 @@ func isTask(l *line) bool { return bytes.Contains(l.text, taskLabel) }
 
 // sessionName returns the name of a line's session, with the escape sequences of JSON.
 func sessionName(l *line) []byte {
-	_, rest, _ := bytes.Cut(l.text, []byte(`","name":"`))
+	rest, found := bytes.CutPrefix(l.tail, []byte(`,"name":"`))
+	if !found {
+		_, rest, _ = bytes.Cut(l.text, []byte(`","name":"`))
+	}
 	name, _, _ := bytes.Cut(rest, []byte(`","`))
 	return name
 }

@@ -19,7 +19,7 @@ type tokenSet struct {
 func (s *tokenSet) observe(l *line) bool {
 	switch {
 	case l.kind == pb.EventType_EVENT_TYPE_GRANTED:
-		s.valid.add(string(s.keyOf(l)))
+		s.valid.add(s.keyOf(l))
 	case isLoss(l):
 		s.valid.remove(s.keyOf(l))
 	case l.kind == pb.EventType_EVENT_TYPE_WRITE_ACCEPTED:

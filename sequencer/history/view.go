@@ -1,6 +1,7 @@
 package history
 
 import (
+	"hash/maphash"
 	"slices"
 	"strings"
 
@@ -32,7 +33,7 @@ func (v *view) admit(e *pb.Event) bool {
 	// Anyone can name any ID in a request, which must not make that session visible. Only the
 	// events of a session's own user have its age.
 	if e.Lock != "" && e.Session.GetAge() > 0 {
-		v.sessions.add(e.Session.Id)
+		v.sessions.add([]byte(e.Session.Id))
 	}
 
 	wire.Redact(e, v.user)
@@ -69,23 +70,41 @@ func DescribeReason(reason pb.Reason) string {
 // A recentSet has the names that were added during the current file or the one before it, so the
 // size of a file bounds the set's memory. Whatever is still in use is repeated at the start of each
 // file. The zero value is empty.
-type recentSet struct{ current, previous map[string]bool }
+type recentSet struct{ current, previous map[fingerprint]struct{} }
 
-func (s *recentSet) add(name string) {
+func (s *recentSet) add(name []byte) {
 	if s.current == nil {
-		s.current = make(map[string]bool)
+		s.current = make(map[fingerprint]struct{}, len(s.previous))
 	}
-	s.current[name] = true
+	s.current[fingerprintOf(name)] = struct{}{}
 }
 
-func (s *recentSet) has(name []byte) bool { return s.current[string(name)] || s.previous[string(name)] }
+func (s *recentSet) has(name []byte) bool {
+	if len(s.current) == 0 && len(s.previous) == 0 {
+		return false
+	}
+	key := fingerprintOf(name)
+	_, isCurrent := s.current[key]
+	_, isPrevious := s.previous[key]
+	return isCurrent || isPrevious
+}
 
 func (s *recentSet) remove(name []byte) {
-	delete(s.current, string(name))
-	delete(s.previous, string(name))
+	key := fingerprintOf(name)
+	delete(s.current, key)
+	delete(s.previous, key)
 }
 
 func (s *recentSet) nextFile() {
 	s.previous = s.current
 	s.current = nil
 }
+
+// A fingerprint stands for a name in the maps that a search uses for every job. Such a map needs no
+// copy of the name, and the garbage collector need not scan it. The seed is random, so a user cannot
+// choose names that collide.
+type fingerprint uint64
+
+var fingerprintSeed = maphash.MakeSeed()
+
+func fingerprintOf(name []byte) fingerprint { return fingerprint(maphash.Bytes(fingerprintSeed, name)) }
