@@ -88,7 +88,7 @@ func (e *Env) checkLeaks(t *testing.T, c *admin.Client) {
 
 	// A session that could not be closed is no leak. It gets no keepalives, so it expires.
 	var ttl time.Duration
-	for session := range c.Sessions(context.Background(), "") {
+	for session := range c.Sessions(context.Background(), "") { //nolint:errcheck // the next loop reports it
 		ttl = max(ttl, session.GetTtl().AsDuration())
 	}
 	time.Sleep(ttl + time.Second)

@@ -37,7 +37,7 @@ func (s *Server) serveWebSocket(w http.ResponseWriter, r *http.Request) {
 	}
 	c := connOf(r)
 	defer s.conns.update(c.accepted, http.StateClosed) // net/http no longer reports it
-	defer ws.CloseNow()
+	defer func() { _ = ws.CloseNow() }()
 	defer c.socket.Close()
 
 	ctx, cancel := context.WithCancel(r.Context())

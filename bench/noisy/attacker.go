@@ -259,7 +259,7 @@ func (a *attacker) repeatOnWebSocket(endpoint string, request []byte) {
 	if err != nil {
 		return
 	}
-	defer ws.CloseNow()
+	defer func() { _ = ws.CloseNow() }()
 	for ws.Write(ctx, websocket.MessageBinary, request) == nil {
 		_, data, err := ws.Read(ctx)
 		if err != nil {
