@@ -40,23 +40,14 @@ func (s *Server) serveWebSocket(w http.ResponseWriter, r *http.Request) {
 	defer func() { _ = ws.CloseNow() }()
 	defer c.socket.Close()
 
-	ctx, cancel := context.WithCancel(r.Context())
-	defer cancel()
-	r = r.WithContext(ctx)
-	requests := make(chan []byte)
-	go func() {
-		defer cancel() // ends a long poll whose client has gone
-		readMessages(ctx, ws, requests)
-	}()
+	// Nothing reads during a request, because a second goroutine would slow every request down. A
+	// poll whose client has gone therefore lasts until its timeout, at most one for each session.
+	defer context.AfterFunc(s.stopping, func() { _ = c.socket.SetReadDeadline(time.Now()) })()
+	ws.SetReadLimit(pb.MaxWebSocketRequest) // such a message always fits into its user's memory
 	for s.stopping.Err() == nil {
-		select {
-		case data := <-requests:
-			if !s.serveMessage(r, ws, data) {
-				return
-			}
-		case <-ctx.Done():
+		_, data, err := ws.Read(context.Background())
+		if err != nil || !s.serveMessage(r, ws, data) {
 			return
-		case <-s.stopping.Done():
 		}
 	}
 }
@@ -70,23 +61,6 @@ func (s *Server) awaitWebSockets(ctx context.Context) error {
 	}
 	s.webSockets.Release(math.MaxInt64)
 	return nil
-}
-
-// readMessages passes on the messages from ws, until it fails or ctx is done. They are so small
-// that they always fit into their user's memory.
-func readMessages(ctx context.Context, ws *websocket.Conn, messages chan<- []byte) {
-	ws.SetReadLimit(pb.MaxWebSocketRequest)
-	for {
-		_, data, err := ws.Read(context.Background())
-		if err != nil {
-			return
-		}
-		select {
-		case messages <- data:
-		case <-ctx.Done():
-			return
-		}
-	}
 }
 
 // serveMessage answers one request on the WebSocket that r has opened, and reports whether it has.

@@ -239,6 +239,7 @@ func TestWebSocketCountsAsACallOnlyDuringARequest(t *testing.T) {
 		t.Errorf("%d calls during a poll, want 1", n)
 	}
 	ws.CloseNow()
+	h.call("CancelAcquire", `{"sessionId": %q, "seq": 1}`, id).ok()
 	h.client.CloseIdleConnections()
 	eventually(t, "the end of the poll and the connection", func() bool {
 		return calls.Load() == 0 && usage.conns.Load() == 0 && usage.memory.Shared.Load() == 0

@@ -129,15 +129,8 @@ func (s *socket) roundTrip(ctx context.Context, req *pb.Request) (*pb.Response, 
 	if err := proto.Unmarshal(data, resp); err != nil {
 		return nil, err
 	}
-	if !answers(resp, req) {
+	if resp.Result == nil {
 		return nil, ErrIncompatible
 	}
 	return resp, nil
-}
-
-// answers reports whether resp is an error or the result of req's operation.
-func answers(resp *pb.Response, req *pb.Request) bool {
-	op, _ := operationOf(req)
-	m := resp.ProtoReflect()
-	return resp.GetError() != nil || m.Has(m.Descriptor().Fields().ByNumber(op.Number()))
 }

@@ -59,10 +59,10 @@ func TestWebSocketEndsOnlyIfAnotherConnectionMayDoBetter(t *testing.T) {
 		resp       *pb.Response
 		passes, ok bool // the caller gets resp; the socket stays open
 	}{
-		"a result":         {socketResponse, true, true},
-		"a rejection":      {pb.Errorf(pb.Reason_REASON_SESSION_NOT_FOUND, "gone").Response(), true, true},
-		"no leader":        {pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "no leader").Response(), true, false},
-		"the wrong result": {&pb.Response{Result: &pb.Response_Renew{Renew: &pb.RenewResponse{}}}, false, false},
+		"a result":    {socketResponse, true, true},
+		"a rejection": {pb.Errorf(pb.Reason_REASON_SESSION_NOT_FOUND, "gone").Response(), true, true},
+		"no leader":   {pb.Errorf(pb.Reason_REASON_NOT_LOGGED, "no leader").Response(), true, false},
+		"no result":   {new(pb.Response), false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var answered atomic.Bool
