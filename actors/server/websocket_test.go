@@ -130,7 +130,7 @@ func TestClientGoesOnWhenItsWebSocketBreaks(t *testing.T) {
 	cycle()
 }
 
-func TestProxyThatHindersWebSocketsDelaysNoRequest(t *testing.T) {
+func TestProxyThatHindersWebSocketsFailsNoRequest(t *testing.T) {
 	t.Parallel()
 	for name, hinder := range map[string]http.HandlerFunc{
 		"refuses":   http.NotFound,

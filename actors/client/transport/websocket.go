@@ -17,6 +17,9 @@ const (
 	// A client is busy if busyCalls of its requests have succeeded in a row, within busyTime.
 	busyCalls = 8
 	busyTime  = time.Second
+	// maxDialWait is how long a request waits for the dial that it begins. Without TLS, the dial
+	// takes the idle HTTP connection, and a busy server is slow to accept another.
+	maxDialWait = 50 * time.Millisecond
 	// redialAfter is the least time between two dials of a WebSocket. It limits the cost of a proxy
 	// that refuses them, and of callers whose timeouts keep closing them.
 	redialAfter = 10 * time.Second
@@ -29,9 +32,8 @@ const (
 // call costs both sides more than the operation that it carries, so the shortcut opens a WebSocket
 // once the client is busy.
 //
-// No request waits for the WebSocket or depends on it. It is dialed in the background, and a request
-// that it leaves unanswered is repeated as an ordinary call, which is safe because these requests
-// are idempotent.
+// No request depends on the WebSocket. It is dialed in the background, and a request that it leaves
+// unanswered is repeated as an ordinary call, which is safe because these requests are idempotent.
 type shortcut struct {
 	conn    *conn
 	running atomic.Bool            // a goroutine is in run
@@ -51,6 +53,11 @@ type socket struct {
 
 // roundTrip sends a request of size bytes. Calls must not overlap.
 func (s *shortcut) roundTrip(ctx context.Context, req *pb.Request, size int) (*pb.Response, error) {
+	if s.calls >= busyCalls && time.Since(s.began) <= busyTime && s.running.CompareAndSwap(false, true) {
+		dialing, dialed := context.WithCancel(ctx)
+		go s.run(dialed)
+		timing.Sleep(dialing, maxDialWait)
+	}
 	if socket := s.socket.Load(); socket != nil && size <= pb.MaxWebSocketRequest {
 		resp, err := socket.roundTrip(ctx, req)
 		// Behind a load balancer, only a new call can get away from a member that has no leader.
@@ -72,25 +79,25 @@ func (s *shortcut) roundTrip(ctx context.Context, req *pb.Request, size int) (*p
 	if err == nil {
 		s.calls++
 	}
-	if s.calls >= busyCalls && s.running.CompareAndSwap(false, true) {
-		go s.run()
-	}
 	return resp, err
 }
 
-// run dials a WebSocket, and offers it until it fails, is idle or old, or the conn is closed.
-func (s *shortcut) run() {
+// run dials a WebSocket, and offers it until it fails, is idle or old, or the conn is closed. It
+// calls dialed once the dial has ended.
+func (s *shortcut) run(dialed func()) {
 	defer s.running.Store(false)
 	next := time.Now().Add(redialAfter)
 	if ws, err := s.dial(); err == nil {
 		open, cancel := context.WithCancel(s.conn.closed)
 		socket := &socket{Conn: ws, close: cancel, idle: time.AfterFunc(idleTimeout, cancel), opened: time.Now()}
 		s.socket.Store(socket)
+		dialed()
 		<-open.Done()
 		s.socket.Store(nil)
 		socket.idle.Stop()
 		_ = ws.CloseNow()
 	}
+	dialed()
 	timing.Sleep(s.conn.closed, time.Until(next))
 }
 
