@@ -22,7 +22,8 @@ func longHistory(ctx context.Context, binary string, length time.Duration) (*rep
 	r := &report.Result{
 		Name: "history",
 		Setup: fmt.Sprintf("%d jobs run or wait at any time, for %.0f hours. The pool has %d slots. "+
-			"The times are the CPU seconds of `explain DIR` and `jobs DIR`.",
+			"The times are the CPU seconds of `explain DIR` and `jobs DIR`; "+
+			"those of `--lock` and `jobs` are medians of three runs.",
 			fleetSize, length.Hours(), poolSize),
 		Columns: []string{
 			"Jobs", "Started", "MB", "`--at`", "`--at --lock`", "`--lock`", "`--session`", "`--problems`", "`jobs`",
@@ -55,26 +56,53 @@ func measureHistory(ctx context.Context, binary string, load workload, length ti
 	row = []any{string(load), started, diskMiB(dir) * (1 << 20) / 1e6}
 
 	const slot = 42
+	lock := lockName(slot)
+	// The events of a job in the pool include those of all the others, so those answers are left out.
+	oneJobRuns := 1
+	if load == pooledJobs {
+		lock, oneJobRuns = poolName, 0
+	}
 	at := fleetOrigin.Add(length * 2 / 3).Format(time.RFC3339)
-	for _, question := range []struct {
-		args []string
-		want string // in the answer
-	}{
-		{[]string{"explain", "--at", at}, "held by"},
-		{[]string{"explain", "--at", at, "--lock", lockName(slot)}, lockName(slot)},
-		{[]string{"explain", "--lock", lockName(slot)}, "granted to"},
-		{[]string{"explain", "--session", jobName(slot)}, "granted to"},
-		{[]string{"explain", "--problems"}, problems},
-		{[]string{"jobs"}, humanize.Comma(int64(started)) + " runs since"},
-	} {
-		cmd := exec.CommandContext(ctx, binary, append(question.args, dir)...)
-		answer, err := cmd.CombinedOutput()
-		if err != nil || !bytes.Contains(answer, []byte(question.want)) || bytes.Contains(answer, []byte("gap")) {
-			return nil, fmt.Errorf("wrong answer to %v: %v\n%.2000s", question.args, err, answer)
+	questions := []question{
+		{[]string{"explain", "--at", at}, "held by", 1},
+		{[]string{"explain", "--at", at, "--lock", lock}, lock, 1},
+		{[]string{"explain", "--lock", lock}, "granted to", 3 * oneJobRuns},
+		{[]string{"explain", "--session", jobName(slot)}, "granted to", oneJobRuns},
+		{[]string{"explain", "--problems"}, problems, 1},
+		{[]string{"jobs"}, humanize.Comma(int64(started)) + " runs since", 3},
+	}
+	for _, q := range questions {
+		var seconds []float64
+		for range q.runs {
+			cpu, err := q.ask(ctx, binary, dir)
+			if err != nil {
+				return nil, err
+			}
+			log.Printf("%s, %v: %v", load, q.args, cpu)
+			seconds = append(seconds, cpu.Seconds())
 		}
-		cpu := cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
-		log.Printf("%s, %v: %v", load, question.args, cpu)
-		row = append(row, cpu.Seconds())
+		if len(seconds) == 0 {
+			row = append(row, "")
+		} else {
+			row = append(row, report.Percentile(seconds, 50))
+		}
 	}
 	return row, nil
+}
+
+// A question is a command that searches a history.
+type question struct {
+	args []string
+	want string // in the answer
+	runs int
+}
+
+// ask runs the command on dir, and returns its CPU time.
+func (q question) ask(ctx context.Context, binary, dir string) (time.Duration, error) {
+	cmd := exec.CommandContext(ctx, binary, append(q.args, dir)...)
+	answer, err := cmd.CombinedOutput()
+	if err != nil || !bytes.Contains(answer, []byte(q.want)) || bytes.Contains(answer, []byte("gap")) {
+		return 0, fmt.Errorf("wrong answer to %v: %v\n%.2000s", q.args, err, answer)
+	}
+	return cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime(), nil
 }
