@@ -1,0 +1,12 @@
+package graph_test
+
+import (
+	"testing"
+
+	"github.com/leasekeeper/lkactor/actors/testutil/envtest"
+)
+
+func TestMain(m *testing.M) {
+	envtest.Clear()
+	m.Run()
+}
