@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/dustin/go-humanize/english"
@@ -45,7 +46,7 @@ func (r jobsReport) print(asJSON bool) error {
 }
 
 // limitTime matches a time in the limits of an answer, whose author does not know the user's zone.
-var limitTime = regexp.MustCompile(`\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ`)
+var limitTime = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ`) })
 
 // limits returns the limits of the answer, with their times as in the rows.
 func (r jobsReport) limits() (limits []string) {
@@ -57,7 +58,7 @@ func (r jobsReport) limits() (limits []string) {
 		return r.time(timestamppb.New(t))
 	}
 	for _, limit := range r.answer.Limits {
-		limits = append(limits, limitTime.ReplaceAllStringFunc(limit, inZone))
+		limits = append(limits, limitTime().ReplaceAllStringFunc(limit, inZone))
 	}
 	return limits
 }
