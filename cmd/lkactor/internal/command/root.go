@@ -127,5 +127,6 @@ func newRoot() *cobra.Command {
 	root.AddCommand(&cobra.Command{Use: "exit-codes", Short: "The exit codes of all commands", Long: cli.ExitCodesHelp})
 	addVersionFlag(root)
 	cli.UseDecimalFlags(root)
+	cli.ShowSwitchesBriefly(root)
 	return root
 }
