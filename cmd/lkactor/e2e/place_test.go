@@ -1,3 +1,6 @@
+//go:build linux
+//go:build linux
+
 package e2e
 
 import (

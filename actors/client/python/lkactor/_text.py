@@ -1,7 +1,7 @@
 """Files that users write, possibly in a Windows encoding."""
 
 # A child that is forked while decode imports a codec would hang.
-import encodings.utf_8_sig  # noqa: F401
+import encodings.utf_8_sig
 import encodings.utf_16  # noqa: F401
 import json
 import os
