@@ -1,5 +1,4 @@
 //go:build linux
-//go:build linux
 
 package e2e
 
