@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"bufio"
 	"cmp"
 	"crypto/tls"
 	"io"
@@ -35,8 +36,9 @@ type listener struct {
 type inboundConn struct {
 	net.Conn
 	listener *listener
-	raw      net.Conn  // without TLS
-	tls      *tls.Conn // nil without TLS
+	raw      net.Conn      // without TLS
+	tls      *tls.Conn     // nil without TLS
+	in       *bufio.Reader // of Conn; net/http would make two system calls for each frame
 	timeout  *time.Timer
 	denied   error // why the account at the other end is not admitted, or nil
 }
@@ -52,6 +54,7 @@ func (l *listener) Accept() (net.Conn, error) {
 		c.tls = tls.Server(raw, &tls.Config{GetConfigForClient: l.tlsConfig})
 		c.Conn = c.tls
 	}
+	c.in = bufio.NewReader(c.Conn)
 	c.timeout = time.AfterFunc(HandshakeTimeout, func() { _ = raw.Close() })
 
 	l.mu.Lock()
@@ -75,7 +78,7 @@ func (l *listener) tlsConfig(*tls.ClientHelloInfo) (*tls.Config, error) {
 // Read logs a failed TLS handshake, which net/http would not.
 func (c *inboundConn) Read(b []byte) (int, error) {
 	if c.tls == nil {
-		return c.Conn.Read(b)
+		return c.in.Read(b)
 	}
 	if err := c.tls.Handshake(); err != nil {
 		if err != io.EOF { // TCP health checks send nothing
@@ -84,7 +87,7 @@ func (c *inboundConn) Read(b []byte) (int, error) {
 		}
 		return 0, err
 	}
-	return c.Conn.Read(b)
+	return c.in.Read(b)
 }
 
 // endHandshake stops counting the connection as pending.

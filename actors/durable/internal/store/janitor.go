@@ -44,18 +44,20 @@ func (j *janitor) retain(r retention) {
 
 // run works until ctx is done or something fails.
 func (j *janitor) run(ctx context.Context) (err error) {
+	// Only one of these is set. While a sync is due, further writes need not wake this goroutine.
+	markChanged := j.markChanged
 	var syncDue <-chan time.Time
 	moveCheck := time.NewTicker(moveCheckInterval)
 	defer moveCheck.Stop()
 	for err == nil {
 		select {
-		case <-j.markChanged:
-			if syncDue == nil {
-				syncDue = time.After(markSyncInterval)
-			}
+		case <-markChanged:
+			markChanged = nil
+			syncDue = time.After(markSyncInterval)
 		case <-syncDue:
+			markChanged = j.markChanged
 			syncDue = nil
-			err = files.Sync(j.markFile)
+			err = j.syncMark()
 		case <-moveCheck.C:
 			err = j.checkNotMoved()
 		case r := <-j.retention:
@@ -65,6 +67,15 @@ func (j *janitor) run(ctx context.Context) (err error) {
 		}
 	}
 	return err
+}
+
+// syncMark syncs the mark, which covers every change that has been signaled so far.
+func (j *janitor) syncMark() error {
+	select {
+	case <-j.markChanged:
+	default:
+	}
+	return files.Sync(j.markFile)
 }
 
 // finish carries out the last retention, if there is one.
