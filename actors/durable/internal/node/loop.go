@@ -34,6 +34,7 @@ type loop struct {
 	network Network // nil for a single server
 	raft    *raft.RawNode
 	ties    tieBreaker
+	notices noticeBuffer
 
 	applied store.Position
 	// leader is the last leader that has sent a message. A member that lags may not have it in its
@@ -141,6 +142,8 @@ func (l *loop) handleEvents(ticks <-chan time.Time) error {
 	case <-busy:
 	case <-ticks:
 		err = l.tick()
+	case <-l.notices.due:
+		l.send(l.notices.take())
 	case p := <-proposals:
 		l.propose(p)
 	case event := <-l.events:

@@ -25,7 +25,7 @@ func (l *loop) handleReady() error {
 		leadsSyncedTerm := status.RaftState == raft.StateLeader && status.GetTerm() == l.syncedTerm
 		sendFirst := leadsSyncedTerm && !l.changeIsPending() // see change.go
 		if sendFirst {
-			l.send(rd.Messages)
+			l.send(l.notices.holdBack(rd.Messages))
 		}
 		if err := l.write(rd); err != nil {
 			return err
