@@ -26,10 +26,10 @@ func newActor(h *Handle) *sequencerActor {
 	a := &sequencerActor{Handle: h, dispatcher: newDispatcher()}
 	a.timer = newTickTimer(func() { h.post(timerFired{}) })
 	a.queue = admission.NewQueue(admission.Config{
-		Quota:          h.config.Quota,
-		HoldKeepAlives: h.config.Journal != nil,
-		Now:            func() lease.Instant { return a.term.now() },
-		OnLimit:        h.config.OnLimit,
+		Quota:     h.config.Quota,
+		HoldCalls: h.config.Journal != nil,
+		Now:       func() lease.Instant { return a.term.now() },
+		OnLimit:   h.config.OnLimit,
 	})
 	a.polls = polls.NewTable(polls.Config{
 		Admission: a.queue,

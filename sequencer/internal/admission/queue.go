@@ -21,9 +21,9 @@ const inFlightBytes = 4 << 10
 type Config struct {
 	// Quota supplies the limits that a call's user does not set.
 	Quota access.Quota
-	// HoldKeepAlives lets a keepalive that is not urgent wait for other calls.
-	HoldKeepAlives bool
-	// Now reads the leader's clock. It is needed only to hold keepalives.
+	// HoldCalls lets a call that is not urgent wait for others; see hold.go.
+	HoldCalls bool
+	// Now reads the leader's clock. It is needed only to hold calls.
 	Now func() lease.Instant
 	// OnLimit, if not nil, is called when a limit rejects a call.
 	OnLimit func(user string, err *pb.Error)
@@ -50,7 +50,7 @@ type Queue struct {
 	round    uint64              // see NextRound
 
 	// backlogDue is when the backlog must be proposed. It is in the future only while all of its
-	// calls are held keepalives, whose total cost is heldCost.
+	// calls are held. Their total cost is heldCost.
 	backlogDue lease.Instant
 	heldCost   int
 
@@ -126,7 +126,7 @@ func (q *Queue) Add(call *Call) {
 	}
 
 	due := lease.MinInstant
-	if q.config.HoldKeepAlives && call.Request.GetKeepAlive() != nil {
+	if q.config.HoldCalls {
 		due = q.tryToHold(call)
 	}
 	q.insert(l, len(l.queue), due, call)

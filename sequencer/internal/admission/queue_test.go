@@ -27,10 +27,10 @@ type harness struct {
 func newHarness(t *testing.T, quota access.Quota) *harness {
 	h := &harness{t: t, fleet: machinetest.NewFleet(t)}
 	h.Queue = NewQueue(Config{
-		Quota:          access.WithDefaults(quota, access.EngineQuota()),
-		HoldKeepAlives: true,
-		Now:            h.fleet.Now,
-		OnLimit:        func(_ string, err *pb.Error) { h.limits = append(h.limits, err.Field) },
+		Quota:     access.WithDefaults(quota, access.EngineQuota()),
+		HoldCalls: true,
+		Now:       h.fleet.Now,
+		OnLimit:   func(_ string, err *pb.Error) { h.limits = append(h.limits, err.Field) },
 	})
 	h.SetMachine(h.fleet.Machine)
 	return h
@@ -175,6 +175,40 @@ func TestKeepAliveWaitsUnlessItIsUrgent(t *testing.T) {
 	h.fleet.Sleep(time.Duration(session.TTL) - MinRemainingForHold + 1)
 	h.add("", keepAlive)
 	wantDue(lease.MinInstant)
+}
+
+func TestAcquireWaitsForOtherCallsOnlyIfItWillBeParked(t *testing.T) {
+	for text, wantHeld := range map[string]bool{
+		"session_id:'idle' lock:'queue'":                                  true,
+		"session_id:'idle' lock:'queue' poll_timeout{seconds:1}":          true,
+		"session_id:'idle' locks{lock:'free'} locks{lock:'queue'}":        true,
+		"session_id:'idle' lock:'queue' poll_timeout{}":                   false,
+		"session_id:'idle' lock:'queue' no_wait:true":                     false,
+		"session_id:'idle' locks{lock:'queue'} locks{lock:'x' no_wait:1}": false,
+		"session_id:'idle' lock:'free'":                                   false,
+		"session_id:'idle' lock:'held'":                                   false,
+		"session_id:'holder' lock:'queue'":                                false,
+		"session_id:'unknown' lock:'queue'":                               false,
+	} {
+		h := newHarness(t, access.Quota{})
+		h.fleet.Acquire("holder", "held")
+		h.fleet.Request(&pb.AcquireRequest{SessionId: "idle", Lock: "held", NoWait: true})
+		h.fleet.Queue("queue", 1)
+		acquire := h.add("", "acquire{seq:9 %s}", text)
+		want := lease.MinInstant
+		if wantHeld {
+			want = h.fleet.Now().Add(lease.Duration(waiterHold))
+		}
+		if got := h.Due(); got != want {
+			t.Errorf("%s is due at %v, want %v", text, got, want)
+		}
+
+		release := h.add("", "release{}")
+		if got := h.Due(); got != lease.MinInstant {
+			t.Errorf("a release after %s is due at %v", text, got)
+		}
+		h.wantNext(acquire, release)
+	}
 }
 
 func TestCycleMakesItsUsersAcquiresExpensive(t *testing.T) {
