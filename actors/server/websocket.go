@@ -1,6 +1,7 @@
 package server
 
 import (
+	"bytes"
 	"context"
 	"math"
 	"net/http"
@@ -44,9 +45,14 @@ func (s *Server) serveWebSocket(w http.ResponseWriter, r *http.Request) {
 	// poll whose client has gone therefore lasts until its timeout, at most one for each session.
 	defer context.AfterFunc(s.stopping, func() { _ = c.socket.SetReadDeadline(time.Now()) })()
 	ws.SetReadLimit(pb.MaxWebSocketRequest) // such a message always fits into its user's memory
+	var buffer bytes.Buffer
 	for s.stopping.Err() == nil {
-		_, data, err := ws.Read(context.Background())
-		if err != nil || !s.serveMessage(r, ws, data) {
+		_, message, err := ws.Reader(context.Background())
+		if err != nil {
+			return
+		}
+		buffer.Reset()
+		if _, err := buffer.ReadFrom(message); err != nil || !s.serveMessage(r, ws, buffer.Bytes()) {
 			return
 		}
 	}

@@ -280,7 +280,7 @@ func TestCallerStopsWaitingForRoomInTheQueue(t *testing.T) {
 }
 
 func TestOversizedRequestNamesItsField(t *testing.T) {
-	_, invalid := encodedSize(writeRequest(strings.Repeat("v", maxBodyBytes)))
+	_, invalid := encode(writeRequest(strings.Repeat("v", maxBodyBytes)))
 	if invalid.GetField() != "value" || invalid.GetMessage() != "value is too long" {
 		t.Errorf("got %v", invalid)
 	}

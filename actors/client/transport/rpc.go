@@ -128,18 +128,18 @@ func rpcError(err error) error {
 	return err
 }
 
-// encodedSize returns the size of req in bytes. It rejects a request that cannot be sent, which
-// would otherwise fail its whole batch.
-func encodedSize(req *pb.Request) (int, *pb.Error) {
+// encode returns the encoding of req. It rejects a request that cannot be sent, which would
+// otherwise fail its whole batch.
+func encode(req *pb.Request) ([]byte, *pb.Error) {
 	data, err := proto.Marshal(req)
 	if err == nil && len(data) <= maxRequestBytes {
-		return len(data), nil
+		return data, nil
 	}
 	if locks := req.GetAcquire().GetLocks(); err == nil && len(locks) > 0 {
 		tooLarge := pb.Errorf(pb.Reason_REASON_LIMIT_EXCEEDED, "the request for %d locks exceeds the "+
 			"request_bytes limit of %d; use fewer locks or shorter names", len(locks), maxBodyBytes)
 		tooLarge.Field = "request_bytes"
-		return 0, tooLarge
+		return nil, tooLarge
 	}
 
 	// Encode the fields one at a time to find the invalid one.
@@ -158,5 +158,5 @@ func encodedSize(req *pb.Request) (int, *pb.Error) {
 		}
 		return invalid.Field == ""
 	})
-	return 0, invalid
+	return nil, invalid
 }

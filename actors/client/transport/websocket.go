@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"bytes"
 	"context"
 	"net/http"
 	"sync/atomic"
@@ -49,17 +50,18 @@ type socket struct {
 	close  context.CancelFunc // does not block
 	idle   *time.Timer        // calls close
 	opened time.Time
+	buffer bytes.Buffer // for one response after another
 }
 
-// roundTrip sends a request of size bytes. Calls must not overlap.
-func (s *shortcut) roundTrip(ctx context.Context, req *pb.Request, size int) (*pb.Response, error) {
+// roundTrip sends req, whose encoding is encoded. Calls must not overlap.
+func (s *shortcut) roundTrip(ctx context.Context, req *pb.Request, encoded []byte) (*pb.Response, error) {
 	if s.calls >= busyCalls && time.Since(s.began) <= busyTime && s.running.CompareAndSwap(false, true) {
 		dialing, dialed := context.WithCancel(ctx)
 		go s.run(dialed)
 		timing.Sleep(dialing, maxDialWait)
 	}
-	if socket := s.socket.Load(); socket != nil && size <= pb.MaxWebSocketRequest {
-		resp, err := socket.roundTrip(ctx, req)
+	if socket := s.socket.Load(); socket != nil && len(encoded) <= pb.MaxWebSocketRequest {
+		resp, err := socket.roundTrip(ctx, encoded)
 		// Behind a load balancer, only a new call can get away from a member that has no leader.
 		rejection := resp.GetError()
 		failed := err != nil || rejection != nil && needsFailover(rejection)
@@ -118,22 +120,24 @@ func (s *shortcut) dial() (*websocket.Conn, error) {
 	return ws, err
 }
 
-// roundTrip sends req and returns its response. After an error, the caller must close the socket.
-func (s *socket) roundTrip(ctx context.Context, req *pb.Request) (*pb.Response, error) {
+// roundTrip sends an encoded request and returns its response. After an error, the caller must close
+// the socket.
+func (s *socket) roundTrip(ctx context.Context, encoded []byte) (*pb.Response, error) {
 	s.idle.Reset(idleTimeout) // which exceeds the longest poll
 	defer context.AfterFunc(ctx, s.close)()
-	data, err := proto.Marshal(req)
-	if err == nil {
-		err = s.Write(context.Background(), websocket.MessageBinary, data)
+	if err := s.Write(context.Background(), websocket.MessageBinary, encoded); err != nil {
+		return nil, err
 	}
-	if err == nil {
-		_, data, err = s.Read(context.Background())
-	}
+	_, message, err := s.Reader(context.Background())
 	if err != nil {
 		return nil, err
 	}
+	s.buffer.Reset()
+	if _, err := s.buffer.ReadFrom(message); err != nil {
+		return nil, err
+	}
 	resp := new(pb.Response)
-	if err := proto.Unmarshal(data, resp); err != nil {
+	if err := proto.Unmarshal(s.buffer.Bytes(), resp); err != nil {
 		return nil, err
 	}
 	if resp.Result == nil {

@@ -48,7 +48,7 @@ func busyConn(t *testing.T, respond func() *pb.Response) (c *conn, closed <-chan
 	t.Cleanup(c.close)
 	for c.sessions.shortcut.socket.Load() == nil {
 		c.sessions.shortcut.calls, c.sessions.shortcut.began = busyCalls, time.Now()
-		c.sessions.shortcut.roundTrip(t.Context(), releaseRequest, pb.MaxWebSocketRequest+1)
+		c.sessions.shortcut.roundTrip(t.Context(), releaseRequest, make([]byte, pb.MaxWebSocketRequest+1))
 		time.Sleep(time.Millisecond)
 	}
 	return c, ended
