@@ -5,7 +5,7 @@
 // sequencer's mailbox. After the mailbox, a call waits in a [Queue], which:
 //
 //   - gives each user a fair share of every proposal (queue.go), by estimated cost (cost.go);
-//   - holds back keepalives that are not urgent, so that they share a proposal (keepalives.go);
+//   - holds back calls that are not urgent, so that they share a proposal (hold.go);
 //   - rejects the commands that would exceed the user's quota (quota.go);
 //   - limits each user's queries and watches (reads.go).
 //
