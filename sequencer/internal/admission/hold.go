@@ -69,8 +69,8 @@ func (q *Queue) maxHold(call *Call) time.Duration {
 	return 0
 }
 
-// willOnlyWait reports whether an acquire is going to be parked behind other waiters. Its session
-// must have no lease, because it could otherwise close a deadlock, or have its grant already.
+// willOnlyWait reports whether a new acquire is going to be parked behind other waiters. Its session
+// must have no lease, because it could otherwise close a deadlock.
 func (q *Queue) willOnlyWait(req *pb.AcquireRequest) bool {
 	mayPark := req.PollTimeout == nil || req.PollTimeout.AsDuration() > 0
 	if !mayPark {
@@ -78,12 +78,13 @@ func (q *Queue) willOnlyWait(req *pb.AcquireRequest) bool {
 	}
 	hasQueue := false
 	for claim := range request.Claims(req) {
-		if claim.GetNoWait() {
+		mayBeDecided := claim.GetNoWait() || claim.GetMaxQueue() > 0 || claim.GetLatest() > 0 || claim.GetOnce() != ""
+		if mayBeDecided {
 			return false
 		}
 		hasQueue = hasQueue || q.machine.Lock(claim.GetLock()).Waiters > 0
 	}
-	if !hasQueue {
+	if !hasQueue || q.IsRetry(req) {
 		return false
 	}
 	session, _ := q.machine.Session(req.SessionId)

@@ -179,22 +179,25 @@ func TestKeepAliveWaitsUnlessItIsUrgent(t *testing.T) {
 
 func TestAcquireWaitsForOtherCallsOnlyIfItWillBeParked(t *testing.T) {
 	for text, wantHeld := range map[string]bool{
-		"session_id:'idle' lock:'queue'":                                  true,
-		"session_id:'idle' lock:'queue' poll_timeout{seconds:1}":          true,
-		"session_id:'idle' locks{lock:'free'} locks{lock:'queue'}":        true,
-		"session_id:'idle' lock:'queue' poll_timeout{}":                   false,
-		"session_id:'idle' lock:'queue' no_wait:true":                     false,
-		"session_id:'idle' locks{lock:'queue'} locks{lock:'x' no_wait:1}": false,
-		"session_id:'idle' lock:'free'":                                   false,
-		"session_id:'idle' lock:'held'":                                   false,
-		"session_id:'holder' lock:'queue'":                                false,
-		"session_id:'unknown' lock:'queue'":                               false,
+		"'idle' seq:9 lock:'queue'":                                  true,
+		"'idle' seq:9 lock:'queue' poll_timeout{seconds:1}":          true,
+		"'idle' seq:9 locks{lock:'queue'} locks{lock:'free'}":        true,
+		"'idle' seq:9 locks{lock:'queue'} locks{lock:'x' no_wait:1}": false,
+		"'idle' seq:9 lock:'queue' poll_timeout{}":                   false,
+		"'idle' seq:9 lock:'queue' max_queue:1":                      false,
+		"'idle' seq:9 lock:'queue' latest:1":                         false,
+		"'idle' seq:9 lock:'queue' once:'day'":                       false,
+		"'idle' seq:9 lock:'free'":                                   false,
+		"'idle' seq:9 lock:'held'":                                   false,
+		"'idle' seq:1 lock:'queue'":                                  false,
+		"'holder' seq:9 lock:'queue'":                                false,
+		"'unknown' seq:9 lock:'queue'":                               false,
 	} {
 		h := newHarness(t, access.Quota{})
 		h.fleet.Acquire("holder", "held")
 		h.fleet.Request(&pb.AcquireRequest{SessionId: "idle", Lock: "held", NoWait: true})
 		h.fleet.Queue("queue", 1)
-		acquire := h.add("", "acquire{seq:9 %s}", text)
+		acquire := h.add("", "acquire{session_id:%s}", text)
 		want := lease.MinInstant
 		if wantHeld {
 			want = h.fleet.Now().Add(lease.Duration(waiterHold))
