@@ -19,15 +19,18 @@ import (
 	"github.com/leasekeeper/lkactor/actors/job"
 )
 
-// A goroutine alone would exceed the limit, because its stack grows to 8 KB.
+// Only a call of Run needs a goroutine while it waits, and that needs no more than 4 KB of stack.
 func TestJobsInTheBacklogAreSmall(t *testing.T) {
-	const jobs, maxBytes = 20_000, 6000
+	const jobs = 20_000
 	g := emptyGraph("pool", jobs)
 	g.Logger = slog.New(slog.DiscardHandler)
-	for name, run := range map[string]func(context.Context, *actor.ActorSystem, *client.Client){
-		"graph": func(ctx context.Context, _ *actor.ActorSystem, c *client.Client) { graph.Run(ctx, c, g) },
-		"actors": func(ctx context.Context, system *actor.ActorSystem, c *client.Client) {
-			nothing := func(context.Context, *client.Group) error { return nil }
+	nothing := func(context.Context, *client.Group) error { return nil }
+	for _, tt := range []struct {
+		name     string
+		maxBytes int64
+		run      func(context.Context, *actor.ActorSystem, *client.Client)
+	}{
+		{"actors", 4300, func(ctx context.Context, system *actor.ActorSystem, c *client.Client) {
 			var pids []*actor.PID
 			for _, task := range g.Tasks {
 				pids = append(pids, system.Root.Spawn(job.Props(c, job.Task{Locks: task.Locks, Func: nothing})))
@@ -36,9 +39,17 @@ func TestJobsInTheBacklogAreSmall(t *testing.T) {
 			for _, pid := range pids {
 				system.Root.StopFuture(pid).Wait()
 			}
-		},
+		}},
+		{"Run", 6800, func(ctx context.Context, _ *actor.ActorSystem, c *client.Client) {
+			var running sync.WaitGroup
+			for _, task := range g.Tasks {
+				running.Go(func() { c.Run(ctx, client.Job{Locks: task.Locks}, nothing) })
+			}
+			running.Wait()
+		}},
+		{"graph", 4200, func(ctx context.Context, _ *actor.ActorSystem, c *client.Client) { graph.Run(ctx, c, g) }},
 	} {
-		t.Run(name, func(t *testing.T) {
+		t.Run(tt.name, func(t *testing.T) {
 			system := newSystem(t)
 			c := startEngine(t, system, actors.Config{}).Client()
 			if _, err := admin.New(c).SetPoolSize(t.Context(), pool, 0, true); err != nil {
@@ -50,12 +61,12 @@ func TestJobsInTheBacklogAreSmall(t *testing.T) {
 			defer cancel()
 
 			before := liveBytes()
-			running.Go(func() { run(ctx, system, c) })
+			running.Go(func() { tt.run(ctx, system, c) })
 			for c.Backlog() < jobs-640 { // the others have sessions
 				time.Sleep(10 * time.Millisecond)
 			}
-			if each := (liveBytes() - before) / jobs; each > maxBytes {
-				t.Errorf("a waiting job takes %d bytes, want at most %d", each, maxBytes)
+			if each := (liveBytes() - before) / jobs; each > tt.maxBytes {
+				t.Errorf("a waiting job takes %d bytes, want at most %d", each, tt.maxBytes)
 			} else {
 				t.Logf("a waiting job takes %d bytes", each)
 			}

@@ -264,7 +264,6 @@ func (b *Backlog) crowdedLock(j *Job) *lockState {
 func (b *Backlog) enqueue(j *Job) {
 	b.count(j, nil)
 	b.removeReserve(j)
-	j.admitted = make(chan struct{})
 	if !j.spec.Ordered {
 		b.makeReady(j)
 		return
@@ -350,7 +349,10 @@ func (b *Backlog) start(j *Job) {
 	} else {
 		b.countAt(j, j.spec.First)
 	}
-	close(j.admitted)
+	if j.admitted != nil {
+		close(j.admitted)
+		j.admitted = nil
+	}
 	j.unpark()
 }
 

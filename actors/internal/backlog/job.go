@@ -66,7 +66,7 @@ type Job struct {
 
 	// The remaining fields are guarded by backlog.mu.
 	state      state
-	admitted   chan struct{} // closed when it starts
+	admitted   chan struct{} // closed when it starts; nil until Wait needs it
 	parking    *parking      // nil unless it is parked
 	since      time.Time     // when this attempt began to wait
 	waitedAt   string        // the lock at which this attempt has last waited in the process, if any
@@ -120,7 +120,13 @@ func (j *Job) join() <-chan struct{} {
 	b.lock()
 	defer b.unlock()
 	j.enter()
-	return j.admitted
+	admitted := make(chan struct{})
+	if j.state == starting {
+		close(admitted)
+	} else {
+		j.admitted = admitted
+	}
+	return admitted
 }
 
 // enter is join for a caller that holds mu.

@@ -27,12 +27,8 @@ func (j *Job) Park(resume func(), deadline time.Time, contexts ...context.Contex
 		return false
 	}
 
-	p := &parking{resume: resume, stops: make([]func() bool, 0, len(contexts)+1)}
-	wake := func() {
-		b.lock()
-		defer b.unlock()
-		j.unpark()
-	}
+	p := &parking{resume: resume}
+	wake := j.Unpark
 	for _, ctx := range contexts {
 		if ctx.Done() != nil {
 			p.stops = append(p.stops, context.AfterFunc(ctx, wake))
@@ -49,6 +45,13 @@ func (j *Job) Park(resume func(), deadline time.Time, contexts ...context.Contex
 	return true
 }
 
+// Unpark resumes the job if it is parked. It may be called concurrently with the other methods.
+func (j *Job) Unpark() {
+	j.backlog.lock()
+	defer j.backlog.unlock()
+	j.unpark()
+}
+
 // recheckStall resumes a parked job that has stalled, or else plans the next check.
 func (j *Job) recheckStall() {
 	d, err := j.checkStall()
@@ -61,7 +64,7 @@ func (j *Job) recheckStall() {
 	}
 }
 
-// unpark resumes the job if it is parked. The caller must hold mu.
+// unpark is Unpark for a caller that holds mu.
 func (j *Job) unpark() {
 	p := j.parking
 	if p == nil {
