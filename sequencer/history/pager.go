@@ -12,7 +12,7 @@ import (
 const (
 	// stepBytes is how much a search reads between pauses.
 	stepBytes = 128 << 10
-	// A response is sent once it has pageBytes of events, or after pageInterval.
+	// A response is sent once it may have pageBytes of events, or after pageInterval.
 	pageBytes    = 64 << 10
 	pageInterval = time.Second
 	// waitTotalBytes is the size of a pb.WaitTotal without its lock.
@@ -56,7 +56,10 @@ func (p *pager) divert(visit func(*Brief)) {
 	p.sent = p.sent.Add(-pageInterval * 2 / 3)
 }
 
-func (p *pager) add(e *pb.Event) {
+func (p *pager) add(e *pb.Event) { p.addSized(e, proto.Size(e)) }
+
+// addSized adds an event that takes at most size bytes.
+func (p *pager) addSized(e *pb.Event, size int) {
 	if p.visit != nil {
 		p.visit(BriefOf(e))
 		return
@@ -65,7 +68,7 @@ func (p *pager) add(e *pb.Event) {
 		p.flush() // see pb.ReadHistoryResponse.Waits
 	}
 	p.page.Events = append(p.page.Events, e)
-	p.grow(proto.Size(e))
+	p.grow(size)
 }
 
 func (p *pager) grow(size int) {

@@ -9,13 +9,14 @@ import (
 
 // This file finds the locks and sessions that a filter follows, before it selects from a file.
 
-// beginFile reports whether the next file needs a preview.
-func (f *filter) beginFile(file File) bool {
+// beginFile reports whether the next file needs a preview. The search reads the file from a position
+// on, which is nil for the first file.
+func (f *filter) beginFile(file File, from *position) bool {
 	f.locks.nextFile()
 	f.sessions.nextFile()
 	f.view.sessions.nextFile()
 	f.tokens.valid.nextFile()
-	f.waits.nextFile()
+	f.waits.nextFile(from)
 	f.remembered = nil
 	clear(f.byKey)
 	clear(f.queues)
@@ -40,6 +41,8 @@ func (f *filter) preview(l *line) error {
 	}
 	var matters bool
 	switch {
+	case f.sessionPrefix != "" && f.sessions.hasCurrent(l.session):
+		return nil
 	case f.nameText != nil:
 		matters = bytes.Contains(l.text, f.nameText)
 	case f.problems:

@@ -63,6 +63,14 @@ func (p *position) hasPassed(c cursor) bool {
 	return c.command <= p.complete || c.command == p.complete+1 && c.lines <= p.lines
 }
 
+// firstUnread returns the first command that has no line before p.
+func (p *position) firstUnread() uint64 {
+	if p.lines > 0 {
+		return p.complete + 2
+	}
+	return p.complete + 1
+}
+
 // isReachedBy reports whether a file that ends at c has everything before p.
 func (p *position) isReachedBy(c cursor) bool {
 	if c.command == p.complete+1 {

@@ -89,6 +89,12 @@ func (s *recentSet) has(name []byte) bool {
 	return isCurrent || isPrevious
 }
 
+// hasCurrent reports whether name was added during the current file.
+func (s *recentSet) hasCurrent(name []byte) bool {
+	_, ok := s.current[fingerprintOf(name)]
+	return ok
+}
+
 func (s *recentSet) remove(name []byte) {
 	key := fingerprintOf(name)
 	delete(s.current, key)

@@ -1,6 +1,7 @@
 package history
 
 import (
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -12,74 +13,123 @@ import (
 // full pool every job waits, and decoding all their events would take most of the search's time.
 
 // A waitFinder finds the uneventful waits in the preview of a file. Such a wait begins in the file
-// and in the period, and ends there with a grant in the same queue. No deadlock or resize happens
-// meanwhile. A nil waitFinder finds none.
+// and in the period, and ends there with a grant. No deadlock or resize happens meanwhile. A set may
+// move between queues (N15), so a wait consists of stays. A nil waitFinder finds none.
 type waitFinder struct {
-	queued map[string]queuedLine // by session ID
-	// lengths has the length of each uneventful wait, by the numbers of its first and last line.
+	// firstCommand is the first of which the search has read no event. Another file may have had the
+	// start of an earlier wait, and the filter has then selected a part of it.
+	firstCommand uint64
+	waiting      map[fingerprint][]stay // by session ID
+	// omitted has the numbers of the lines that begin the stays of uneventful waits.
+	omitted map[int]bool
+	// lengths has the time for which an uneventful wait was in one queue, by the number of the line
+	// that ends its last stay there.
 	lengths map[int]time.Duration
 	times   timeParser
+	brief   Brief
 }
 
-type queuedLine struct {
-	number int
-	lock   string
-	at     time.Time
+// A stay is the part of a wait from joining a queue until leaving it.
+type stay struct {
+	lock        fingerprint
+	first, last int           // the numbers of its lines; last is 0 until it has ended
+	began       int64         // in Unix ns
+	length      time.Duration // set when it ends
 }
 
 func newWaitFinder() *waitFinder {
-	return &waitFinder{queued: make(map[string]queuedLine), lengths: make(map[int]time.Duration)}
+	return &waitFinder{
+		waiting: make(map[fingerprint][]stay),
+		omitted: make(map[int]bool),
+		lengths: make(map[int]time.Duration),
+	}
 }
 
-func (w *waitFinder) nextFile() {
-	if w != nil {
-		clear(w.queued)
-		clear(w.lengths)
+// nextFile begins a file, which the search reads from a position on. That is nil for the first file.
+func (w *waitFinder) nextFile(from *position) {
+	if w == nil {
+		return
+	}
+	clear(w.waiting)
+	clear(w.omitted)
+	clear(w.lengths)
+	if from != nil {
+		w.firstCommand = from.firstUnread()
 	}
 }
 
 // preview looks at the next line of a search for the period between from and to.
 func (w *waitFinder) preview(l *line, from, to time.Time) {
-	if w == nil || l.repeated {
+	if w == nil || l.repeated || l.command < w.firstCommand {
 		return
 	}
-	switch {
-	case l.kind == pb.EventType_EVENT_TYPE_QUEUED && !l.hasSince: // with since, it continues a wait
-		if at := w.times.parse(l.time); !at.Before(from) {
-			w.queued[string(l.session)] = queuedLine{l.number, string(l.lock), at}
-		}
-	case l.kind == pb.EventType_EVENT_TYPE_WITHDRAWN:
-		delete(w.queued, string(l.session))
-	case l.kind == pb.EventType_EVENT_TYPE_GRANTED && l.hasSince:
-		start, ok := w.queued[string(l.session)]
-		if !ok || start.lock != string(l.lock) {
-			return
-		}
-		delete(w.queued, string(l.session))
-		if at := w.times.parse(l.time); at.After(start.at) && (to.IsZero() || !at.After(to)) {
-			w.lengths[start.number] = at.Sub(start.at)
-			w.lengths[l.number] = at.Sub(start.at)
-		}
-	case l.kind == pb.EventType_EVENT_TYPE_DEADLOCK, isResize(l.kind):
-		clear(w.queued)
+	if l.kind == pb.EventType_EVENT_TYPE_DEADLOCK || isResize(l.kind) {
+		clear(w.waiting)
+		return
+	}
+	isQueued := l.kind == pb.EventType_EVENT_TYPE_QUEUED
+	isGrant := l.kind == pb.EventType_EVENT_TYPE_GRANTED
+	if !isQueued && !isGrant && l.kind != pb.EventType_EVENT_TYPE_WITHDRAWN {
+		return
+	}
+	session := fingerprintOf(l.session)
+	stays := w.waiting[session]
+	if isQueued && !l.hasSince { // with since, it continues a wait
+		stays = nil
+	} else if stays == nil {
+		return
+	}
+
+	w.brief.read(l, &w.times)
+	at := w.brief.Time
+	inPeriod := !at.Before(from) && (to.IsZero() || !at.After(to))
+	goesWell := isQueued || isGrant || l.cause == pb.Cause_CAUSE_MOVED
+	if !inPeriod || !goesWell {
+		delete(w.waiting, session)
+		return
+	}
+	if isQueued {
+		w.waiting[session] = append(stays, stay{lock: fingerprintOf(l.lock), first: l.number, began: at.UnixNano()})
+		return
+	}
+	if current := &stays[len(stays)-1]; current.last == 0 && current.lock == fingerprintOf(l.lock) {
+		current.last = l.number
+		current.length = max(0, time.Duration(at.UnixNano()-current.began)) // a leader's clock may be behind
+	}
+	if isGrant && !w.brief.Partial() {
+		delete(w.waiting, session)
+		w.omit(stays)
 	}
 }
 
-// length returns the length of the uneventful wait that l begins or ends, or 0 if there is none.
-func (w *waitFinder) length(l *line) time.Duration {
-	if w == nil {
-		return 0
+// omit records the stays of an uneventful wait.
+func (w *waitFinder) omit(stays []stay) {
+	if slices.ContainsFunc(stays, func(s stay) bool { return s.last == 0 }) {
+		return // the file contradicts itself, so leave it to the reader
 	}
-	return w.lengths[l.number]
+	for i, s := range stays {
+		w.omitted[s.first] = true
+		later := stays[i+1:]
+		if next := slices.IndexFunc(later, func(other stay) bool { return other.lock == s.lock }); next >= 0 {
+			later[next].length += s.length
+		} else {
+			w.lengths[s.last] = s.length
+		}
+	}
 }
 
-// omittedWait returns the length of the wait that l ends, if the filter has left its start out and
-// the user may see it. Otherwise it returns 0. It must be called before selected.
+// omits reports whether l begins a stay of an uneventful wait.
+func (w *waitFinder) omits(l *line) bool { return w != nil && w.omitted[l.number] }
+
+// omittedWait returns how long the request of l has waited for its lock, if l ends its last stay
+// there, the filter has left the stays out and the user may see them. Otherwise it returns 0. It
+// must be called before selected.
 func (f *filter) omittedWait(l *line) time.Duration {
-	if l.kind != pb.EventType_EVENT_TYPE_GRANTED || !l.hasSince {
+	mayEndStay := l.kind == pb.EventType_EVENT_TYPE_GRANTED || l.cause == pb.Cause_CAUSE_MOVED
+	if f.waits == nil || !mayEndStay {
 		return 0
 	}
-	length := f.waits.length(l)
+	length := f.waits.lengths[l.number]
 	if length == 0 || f.isOpen(l) || !f.mayBeVisible(l.lock) {
 		return 0
 	}

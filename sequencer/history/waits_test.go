@@ -3,6 +3,8 @@ package history_test
 import (
 	"fmt"
 	"maps"
+	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -14,25 +16,32 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// grantedWaits returns the number and the milliseconds of the waits that ended in a grant, by lock.
-func (r result) grantedWaits() map[string][2]int64 {
+// endedWaits returns the number and the milliseconds of the waits that have ended, by lock. The
+// stays of a set in one queue count as one wait.
+func (r result) endedWaits() map[string][2]int64 {
 	totals := make(map[string][2]int64)
 	add := func(lock string, count int64, d time.Duration) {
 		totals[lock] = [2]int64{totals[lock][0] + count, totals[lock][1] + d.Round(time.Millisecond).Milliseconds()}
 	}
 	queued := make(map[[2]string]time.Time)
+	counted := make(map[string]map[string]bool) // by session and lock
 	for _, e := range r.Events {
-		key := [2]string{e.Lock, e.Session.GetId()}
-		start, wasQueued := queued[key]
+		id := e.Session.GetId()
+		key := [2]string{e.Lock, id}
 		switch e.Type {
 		case pb.EventType_EVENT_TYPE_QUEUED:
 			queued[key] = e.Time.AsTime()
-		case pb.EventType_EVENT_TYPE_GRANTED:
-			if wasQueued {
-				add(e.Lock, 1, e.Time.AsTime().Sub(start))
+			if e.Since == nil || counted[id] == nil {
+				counted[id] = make(map[string]bool)
 			}
-			delete(queued, key)
-		case pb.EventType_EVENT_TYPE_WITHDRAWN:
+		case pb.EventType_EVENT_TYPE_GRANTED, pb.EventType_EVENT_TYPE_WITHDRAWN:
+			if start, ok := queued[key]; ok && e.Time.AsTime().After(start) {
+				add(e.Lock, 0, e.Time.AsTime().Sub(start))
+				if !counted[id][e.Lock] {
+					add(e.Lock, 1, 0)
+				}
+				counted[id][e.Lock] = true
+			}
 			delete(queued, key)
 		}
 	}
@@ -40,6 +49,25 @@ func (r result) grantedWaits() map[string][2]int64 {
 		add(total.Lock, int64(total.Count), time.Duration(total.Seconds*float64(time.Second)))
 	}
 	return totals
+}
+
+// runCrowd runs jobs that each need one of three tables and a pool of two slots, so that they move
+// between the queues. Six of them are open at any time.
+func (s *service) runCrowd(user string, jobs int, between func(i int)) {
+	random := rand.New(rand.NewPCG(uint64(jobs), 0))
+	for i := range jobs {
+		id := s.open(user, "job", time.Hour)
+		s.acquire(id, &pb.AcquireRequest{Locks: []*pb.Claim{
+			{Lock: fmt.Sprint(user, "/table/", random.IntN(3))},
+			{Lock: user + "/pool", Mode: pb.Mode_MODE_SHARED, Limit: 2},
+		}})
+		s.tick(time.Second / 2)
+		isHolder := func(e *pb.Event) bool { return e.Type == pb.EventType_EVENT_TYPE_GRANTED && e.Lock == user+"/pool" }
+		if state := s.State(); i >= 6 {
+			s.send(user, &pb.CloseSessionRequest{SessionId: state[slices.IndexFunc(state, isHolder)].Session.Id})
+		}
+		between(i)
+	}
 }
 
 // runPool runs jobs of one second through a pool of two slots, with five of them waiting.
@@ -72,8 +100,8 @@ func TestTotalsAndEventsHaveEveryWaitOnce(t *testing.T) {
 				req = proto.CloneOf(req)
 				req.TotalWaits = true
 				got := search(t, req, user, dirs...)
-				if !maps.Equal(got.grantedWaits(), want.grantedWaits()) || want.Waits != nil {
-					t.Errorf("%v for %q: got %v, want %v", req, user.Name, got.grantedWaits(), want.grantedWaits())
+				if !maps.Equal(got.endedWaits(), want.endedWaits()) || want.Waits != nil {
+					t.Errorf("%v for %q: got %v, want %v", req, user.Name, got.endedWaits(), want.endedWaits())
 				}
 				omitted += len(got.Waits)
 			}
@@ -82,24 +110,42 @@ func TestTotalsAndEventsHaveEveryWaitOnce(t *testing.T) {
 	}
 	forEachHistory(t, func(t *testing.T, s *service, dirs []string) { compare(t, s, dirs) })
 
-	s, members, dirs := newService(t, 2)
-	for _, user := range []string{"red", "blue", "red"} {
-		s.runPool(user, 100, func(i int) {
-			switch {
-			case i%30 == 0:
-				members[i%4/2].EndFile()
-			case i == 40:
-				must(t, members[0].Stop())
-			case i == 70:
-				members[0].Start()
-			}
-		})
+	for _, load := range []func(*service, string, int, func(int)){(*service).runPool, (*service).runCrowd} {
+		s, members, dirs := newService(t, 2)
+		for _, user := range []string{"red", "blue", "red"} {
+			load(s, user, 100, func(i int) {
+				switch {
+				case i%30 == 0:
+					members[i%4/2].EndFile()
+				case i == 40:
+					must(t, members[0].Stop())
+				case i == 70:
+					members[0].Start()
+				}
+			})
+		}
+		for _, m := range members {
+			must(t, m.Stop())
+		}
+		if compare(t, s, dirs) == 0 {
+			t.Error("no search has returned totals")
+		}
 	}
-	for _, m := range members {
-		must(t, m.Stop())
+}
+
+func TestSearchForProblemsLeavesMovesOut(t *testing.T) {
+	s, members, dirs := newService(t, 1)
+	members[0].FileBytes = 1 << 30
+	s.runCrowd("red", 1000, func(int) {})
+	must(t, members[0].Stop())
+
+	all := searchAll(t, dirs...)
+	if moves := len(all.ofType(pb.EventType_EVENT_TYPE_WITHDRAWN)); moves < 300 {
+		t.Fatalf("the jobs have moved only %d times", moves)
 	}
-	if compare(t, s, dirs) == 0 {
-		t.Error("no search has returned totals")
+	got := search(t, &pb.ReadHistoryRequest{Problems: true, TotalWaits: true}, access.Local(), dirs...)
+	if len(got.Events) > 100 || !maps.Equal(got.endedWaits(), all.endedWaits()) {
+		t.Errorf("got %d events, and the waits %v, want %v", len(got.Events), got.endedWaits(), all.endedWaits())
 	}
 }
 
@@ -110,8 +156,8 @@ func TestSearchForProblemsLeavesAFullPoolOut(t *testing.T) {
 	must(t, members[0].Stop())
 
 	got := search(t, &pb.ReadHistoryRequest{Problems: true, TotalWaits: true}, access.Local(), dirs...)
-	if len(got.Events) > 50 || got.grantedWaits()["red/pool"][0] != 998 {
-		t.Errorf("got %d events, and the waits %v", len(got.Events), got.grantedWaits())
+	if len(got.Events) > 50 || got.endedWaits()["red/pool"][0] != 998 {
+		t.Errorf("got %d events, and the waits %v", len(got.Events), got.endedWaits())
 	}
 	req := &pb.ReadHistoryRequest{Problems: true, TotalWaits: true, To: timestamppb.New(origin.Add(100 * time.Second))}
 	if total := search(t, req, access.Local(), dirs...).Waits[0]; total.Count > 200 || total.Longest.AsDuration() > 4*time.Second {
