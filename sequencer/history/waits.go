@@ -14,10 +14,10 @@ import (
 
 // A waitFinder finds the uneventful waits in the preview of a file. Such a wait begins in the file
 // and in the period, and ends there with a grant. No deadlock or resize happens meanwhile. A set may
-// move between queues (N15), so a wait consists of stays. A nil waitFinder finds none.
+// move between queues (N15), so a wait consists of one [stay] or more. A nil waitFinder finds none.
 type waitFinder struct {
-	// firstCommand is the first of which the search has read no event. Another file may have had the
-	// start of an earlier wait, and the filter has then selected a part of it.
+	// firstCommand is the first command that the search has not begun to read. A wait that began
+	// earlier may already be partly selected from another file.
 	firstCommand uint64
 	waiting      map[fingerprint][]stay // by session ID
 	// omitted has the numbers of the lines that begin the stays of uneventful waits.
@@ -121,9 +121,9 @@ func (w *waitFinder) omit(stays []stay) {
 // omits reports whether l begins a stay of an uneventful wait.
 func (w *waitFinder) omits(l *line) bool { return w != nil && w.omitted[l.number] }
 
-// omittedWait returns how long the request of l has waited for its lock, if l ends its last stay
-// there, the filter has left the stays out and the user may see them. Otherwise it returns 0. It
-// must be called before selected.
+// omittedWait returns the time in the queue of the lock of l, if l ends the last stay of an omitted
+// wait there. It returns 0 for other lines, and if the user may not see the lock. It must be called
+// before selected.
 func (f *filter) omittedWait(l *line) time.Duration {
 	mayEndStay := l.kind == pb.EventType_EVENT_TYPE_GRANTED || l.cause == pb.Cause_CAUSE_MOVED
 	if f.waits == nil || !mayEndStay {

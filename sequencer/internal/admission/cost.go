@@ -37,11 +37,15 @@ const (
 // proposed.
 func (q *Queue) fillShare(l *lane, share int, acquired map[string]bool) (n, cost int) {
 	for n < len(l.queue) && cost < share {
-		call := l.queue[n]
-		cost += 1 + call.size/bytesPerUnit + q.stateCost(call, acquired)
+		cost += q.cost(l.queue[n], acquired)
 		n++
 	}
 	return n, cost
+}
+
+// cost estimates the cost of a call. acquired is as for stateCost.
+func (q *Queue) cost(call *Call, acquired map[string]bool) int {
+	return 1 + call.size/bytesPerUnit + q.stateCost(call, acquired)
 }
 
 // stateCost estimates the part of a command's cost that depends on the state. The state does not

@@ -49,7 +49,7 @@ func (q *Queue) tryToHold(call *Call) lease.Instant {
 	if len(q.backlog) == 0 {
 		q.heldCost = 0
 	}
-	q.heldCost += 1 + session.Leases/leasesPerUnit
+	q.heldCost += q.cost(call, make(map[string]bool))
 	// Held calls count as in flight, and must not make the user's other calls exceed that limit.
 	fillsLane := call.lane.inFlight > call.account.quota.InFlight/2
 	if q.heldCost > maxHeldCost || fillsLane {

@@ -214,6 +214,20 @@ func TestAcquireWaitsForOtherCallsOnlyIfItWillBeParked(t *testing.T) {
 	}
 }
 
+func TestLargeSetIsNotHeld(t *testing.T) {
+	h := newHarness(t, access.Quota{})
+	h.fleet.Queue("queue", 1)
+	h.fleet.Request(&pb.AcquireRequest{SessionId: "idle", Lock: "queue", NoWait: true})
+	var claims strings.Builder
+	for i := range maxHeldCost {
+		fmt.Fprintf(&claims, " locks{lock:'%d'}", i)
+	}
+	h.add("", "acquire{session_id:'idle' seq:9 locks{lock:'queue'}%s}", &claims)
+	if due := h.Due(); due != lease.MinInstant {
+		t.Errorf("the set is due at %v, and would crowd the next call out of its entry", due)
+	}
+}
+
 func TestCycleMakesItsUsersAcquiresExpensive(t *testing.T) {
 	for name, test := range map[string]struct{ locks, acquires, maxAfter int }{
 		"large graph": {1000, 50, 3},
