@@ -67,6 +67,30 @@ func TestJobInTheBacklogEndsInEveryWay(t *testing.T) {
 	}
 }
 
+// A slowContext takes a second to look up a value, which delays a job on its way to the backlog.
+type slowContext struct{ context.Context }
+
+func (c slowContext) Value(key any) any {
+	time.Sleep(time.Second)
+	return c.Context.Value(key)
+}
+
+func TestJobThatIsStoppedOnItsWayToTheBacklogEnds(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		h.hold("holder", "L")
+		nothing := func(context.Context, *client.Group) error { return nil }
+		for h.Client.Backlog() == 0 {
+			go h.Client.Run(t.Context(), client.Job{Locks: claims("L")}, nothing)
+			synctest.Wait()
+		}
+
+		p := h.newParent()
+		pid := p.run(job.Task{Context: slowContext{context.Background()}, Locks: claims("L"), Func: nothing})
+		h.System.Root.Stop(pid)
+		wantError(t, p.result(), context.Canceled)
+	})
+}
+
 func TestJobWithoutAClientIsRejected(t *testing.T) {
 	inBubble(t, func(t *testing.T, h *harness) {
 		p := h.newParent()

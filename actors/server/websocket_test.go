@@ -201,6 +201,19 @@ func TestWebSocketChecksTheKeyAndRolesOfEachRequest(t *testing.T) {
 	}
 }
 
+func TestWebSocketRequestHasNothingOfThePreviousRequest(t *testing.T) {
+	t.Parallel()
+	h := start(t, Config{})
+	_, send := h.webSocket()
+	shared := acquireRequest(h.open("reader"), 1, "A")
+	shared.GetAcquire().Mode = pb.Mode_MODE_SHARED
+	send(shared)
+	resp := send(acquireRequest(h.open("writer"), 1, "B"))
+	if l := resp.GetAcquire().GetLease(); l == nil || l.Mode == pb.Mode_MODE_SHARED {
+		t.Errorf("an exclusive acquire after a shared acquire: %v", resp)
+	}
+}
+
 func TestWebSocketClosesOnAnyOtherMessage(t *testing.T) {
 	t.Parallel()
 	if pb.MaxWebSocketRequest > memory.SmallBytes {

@@ -224,3 +224,32 @@ func TestTotalsOfAQueue(t *testing.T) {
 		}
 	}
 }
+
+func TestClockThatGoesBackDoesNotShortenALaterStay(t *testing.T) {
+	s, members, dirs := newService(t, 1)
+	members[0].FileBytes = 1 << 30
+	hold := func(lock string) (release func()) {
+		id := s.open("red", "holder", time.Hour)
+		s.lock(id, lock)
+		return func() { s.send("red", &pb.CloseSessionRequest{SessionId: id}) }
+	}
+	releaseA := hold("red/A")
+	ahead := &pb.Command_Tick{WallTime: timestamppb.New(origin.Add(time.Minute)), NewLeader: true}
+	s.apply(&pb.Command{Kind: &pb.Command_Tick_{Tick: ahead}})
+	s.acquire(s.open("red", "job", time.Hour), &pb.AcquireRequest{Locks: []*pb.Claim{{Lock: "red/A"}, {Lock: "red/B"}}})
+	s.tick(time.Second) // with the correct clock
+
+	releaseB := hold("red/B")
+	releaseA() // the job moves to B
+	releaseA = hold("red/A")
+	releaseB() // the job moves back to A
+	s.tick(2 * time.Second)
+	releaseA()
+	must(t, members[0].Stop())
+
+	want := &pb.WaitTotal{Lock: "red/A", Count: 1, Seconds: 2, Longest: durationpb.New(2 * time.Second)}
+	got := search(t, &pb.ReadHistoryRequest{Problems: true, TotalWaits: true}, access.Local(), dirs...).Waits
+	if len(got) != 1 || !proto.Equal(got[0], want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}

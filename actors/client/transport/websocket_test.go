@@ -103,6 +103,18 @@ func TestCanceledRequestClosesItsWebSocket(t *testing.T) {
 	}
 }
 
+func TestWebSocketResponseHasNothingOfThePreviousResponse(t *testing.T) {
+	notReleased := &pb.Response{Result: &pb.Response_Release{Release: &pb.ReleaseResponse{}}}
+	responses := make(chan *pb.Response, 1)
+	c, _ := busyConn(t, func() *pb.Response { return <-responses })
+	for _, want := range []*pb.Response{socketResponse, notReleased} {
+		responses <- want
+		if got, err := c.RoundTrip(t.Context(), releaseRequest); err != nil || !proto.Equal(got, want) {
+			t.Errorf("response = %v, %v, want %v", got, err, want)
+		}
+	}
+}
+
 func TestOldWebSocketEndsAfterItsResponse(t *testing.T) {
 	c, closed := busyConn(t, func() *pb.Response { return socketResponse })
 	c.sessions.shortcut.socket.Load().opened = time.Now().Add(-2 * maxSocketAge)

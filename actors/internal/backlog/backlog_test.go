@@ -237,6 +237,31 @@ func TestPairHoldsOnlyTheJobsThatHaveBothLocks(t *testing.T) {
 }
 
 // The nested job is behind an older one that the quota always refuses, so it is never admitted.
+func TestUnparkResumesAJobOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := New()
+		spec := Spec{First: "L", Locks: []string{"L"}, Ordered: true, Logger: discard}
+		older := b.NewJob(spec)
+		defer older.Leave()
+		if err := older.Wait(t.Context(), t.Context()); err != nil {
+			t.Fatal(err)
+		}
+
+		parked := b.NewJob(spec)
+		defer parked.Leave()
+		resumed := make(chan struct{}, 2)
+		if !parked.Park(func() { resumed <- struct{}{} }, time.Time{}) {
+			t.Fatal("the job was not parked")
+		}
+		parked.Unpark()
+		parked.Unpark()
+		synctest.Wait()
+		if len(resumed) != 1 {
+			t.Errorf("the job was resumed %d times", len(resumed))
+		}
+	})
+}
+
 func TestParkedJobResumesWhenItHasStalled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New()

@@ -177,6 +177,29 @@ func TestKeepAliveWaitsUnlessItIsUrgent(t *testing.T) {
 	wantDue(lease.MinInstant)
 }
 
+func TestCallForTheSessionOfAnotherUserIsNotHeld(t *testing.T) {
+	h := newHarness(t, access.Quota{})
+	h.fleet.Acquire("s", "L")
+	h.add("other", "keep_alive{session_id:'s'}")
+	if got := h.Due(); got != lease.MinInstant {
+		t.Errorf("the queue is due at %v, want %v", got, lease.MinInstant)
+	}
+}
+
+func TestProposedCallsDoNotCountAsHeld(t *testing.T) {
+	h := newHarness(t, access.Quota{})
+	h.fleet.Acquire("s", "L")
+	want := h.fleet.Now().Add(lease.Duration(KeepAliveHold))
+	for i := range maxHeldCost + 1 {
+		held := h.add("", "keep_alive{session_id:'s'}")
+		if got := h.Due(); got != want {
+			t.Fatalf("keepalive %d is due at %v, want %v", i, got, want)
+		}
+		h.wantNext(held)
+		h.Finish(held)
+	}
+}
+
 func TestAcquireWaitsForOtherCallsOnlyIfItWillBeParked(t *testing.T) {
 	for text, wantHeld := range map[string]bool{
 		"'idle' seq:9 lock:'queue'":                                  true,

@@ -55,3 +55,17 @@ func TestHeartbeatDoesNotReplaceANotice(t *testing.T) {
 		t.Errorf("sent %v, and held %v", others, held)
 	}
 }
+
+func TestLaterMessagesDoNotPostponeANotice(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var buffer noticeBuffer
+		began := time.Now()
+		buffer.holdBack([]*raftpb.Message{{Type: raftpb.MsgApp.Enum(), To: &b.ID}})
+		time.Sleep(noticeDelay / 2)
+		buffer.holdBack([]*raftpb.Message{{Type: raftpb.MsgApp.Enum(), To: &c.ID}})
+		<-buffer.due
+		if held := time.Since(began); held != noticeDelay {
+			t.Errorf("the first notice was held for %v, want %v", held, noticeDelay)
+		}
+	})
+}
