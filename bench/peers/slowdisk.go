@@ -26,6 +26,7 @@ import (
 type slowDisk struct {
 	delay  time.Duration
 	closed chan struct{}
+	procs  int // GOMAXPROCS before the disk was started
 
 	syncs  atomic.Int64
 	waited atomic.Int64 // in nanoseconds, by all syncs together
@@ -33,7 +34,10 @@ type slowDisk struct {
 
 // startOnSlowDisk starts the members. The caller must close the result, which kills them.
 func startOnSlowDisk(members []*harness.Member, delay time.Duration) (*slowDisk, error) {
-	d := &slowDisk{delay: delay, closed: make(chan struct{})}
+	d := &slowDisk{delay: delay, closed: make(chan struct{}), procs: runtime.GOMAXPROCS(0)}
+	// A goroutine in a system call keeps its processor for up to 10 ms, during which another sync
+	// could not even begin its delay. A member may sync two files concurrently, and serve blocks too.
+	runtime.GOMAXPROCS(d.procs + 2*len(members) + 1)
 	started := make(chan error)
 	go func() {
 		// The filter cannot be removed, so the thread stays locked and ends with this goroutine.
@@ -48,7 +52,10 @@ func startOnSlowDisk(members []*harness.Member, delay time.Duration) (*slowDisk,
 	return d, nil
 }
 
-func (d *slowDisk) close() { close(d.closed) }
+func (d *slowDisk) close() {
+	close(d.closed)
+	runtime.GOMAXPROCS(d.procs)
+}
 
 // String describes the delays so far.
 func (d *slowDisk) String() string {
