@@ -36,7 +36,8 @@ type slowDisk struct {
 func startOnSlowDisk(members []*harness.Member, delay time.Duration) (*slowDisk, error) {
 	d := &slowDisk{delay: delay, closed: make(chan struct{}), procs: runtime.GOMAXPROCS(0)}
 	// A goroutine in a system call keeps its processor for up to 10 ms, during which another sync
-	// could not even begin its delay. A member may sync two files concurrently, and serve blocks too.
+	// could not even begin its delay. A member may sync two files concurrently, and serve blocks
+	// too.
 	runtime.GOMAXPROCS(d.procs + 2*len(members) + 1)
 	started := make(chan error)
 	go func() {

@@ -9,8 +9,8 @@ import (
 
 // This file finds the locks and sessions that a filter follows, before it selects from a file.
 
-// beginFile reports whether the next file needs a preview. The search reads the file from a position
-// on, which is nil for the first file.
+// beginFile reports whether the next file needs a preview. The search reads the file from a
+// position on, which is nil for the first file.
 func (f *filter) beginFile(file File, from *position) bool {
 	f.locks.nextFile()
 	f.sessions.nextFile()

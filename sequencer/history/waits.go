@@ -13,8 +13,9 @@ import (
 // full pool every job waits, and decoding all their events would take most of the search's time.
 
 // A waitFinder finds the uneventful waits in the preview of a file. Such a wait begins in the file
-// and in the period, and ends there with a grant. No deadlock or resize happens meanwhile. A set may
-// move between queues (N15), so a wait consists of one [stay] or more. A nil waitFinder finds none.
+// and in the period, and ends there with a grant. No deadlock or resize happens meanwhile. A set
+// may move between queues (N15), so a wait consists of one [stay] or more. A nil waitFinder finds
+// none.
 type waitFinder struct {
 	// firstCommand is the first command that the search has not begun to read. A wait that began
 	// earlier may already be partly selected from another file.
@@ -45,7 +46,8 @@ func newWaitFinder() *waitFinder {
 	}
 }
 
-// nextFile begins a file, which the search reads from a position on. That is nil for the first file.
+// nextFile begins a file, which the search reads from a position on. That is nil for the first
+// file.
 func (w *waitFinder) nextFile(from *position) {
 	if w == nil {
 		return

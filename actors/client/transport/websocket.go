@@ -120,8 +120,8 @@ func (s *shortcut) dial() (*websocket.Conn, error) {
 	return ws, err
 }
 
-// roundTrip sends an encoded request and returns its response. After an error, the caller must close
-// the socket.
+// roundTrip sends an encoded request and returns its response. After an error, the caller must
+// close the socket.
 func (s *socket) roundTrip(ctx context.Context, encoded []byte) (*pb.Response, error) {
 	s.idle.Reset(idleTimeout) // which exceeds the longest poll
 	defer context.AfterFunc(ctx, s.close)()

@@ -236,7 +236,6 @@ func TestPairHoldsOnlyTheJobsThatHaveBothLocks(t *testing.T) {
 	}
 }
 
-// The nested job is behind an older one that the quota always refuses, so it is never admitted.
 func TestUnparkResumesAJobOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New()
@@ -262,6 +261,7 @@ func TestUnparkResumesAJobOnce(t *testing.T) {
 	})
 }
 
+// The nested job is behind an older one that the quota always refuses, so it is never admitted.
 func TestParkedJobResumesWhenItHasStalled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New()

@@ -69,8 +69,8 @@ func (q *Queue) maxHold(call *Call) time.Duration {
 	return 0
 }
 
-// willOnlyWait reports whether a new acquire is going to be parked behind other waiters. Its session
-// must have no lease, because it could otherwise close a deadlock.
+// willOnlyWait reports whether a new acquire is going to be parked behind other waiters. Its
+// session must have no lease, because it could otherwise close a deadlock.
 func (q *Queue) willOnlyWait(req *pb.AcquireRequest) bool {
 	mayPark := req.PollTimeout == nil || req.PollTimeout.AsDuration() > 0
 	if !mayPark {
