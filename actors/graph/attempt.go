@@ -57,6 +57,7 @@ func (r *run) perform(ctx, open context.Context, n *node, ended chan<- *node) {
 		ended <- n
 		return
 	}
+	workedBefore := r.worked.Load()
 	runner := r.client.NewRunner(ctx, r.taskJob(open, n))
 	runner.Park(ctx, func() {
 		defer func() { // also after runtime.Goexit
@@ -67,7 +68,7 @@ func (r *run) perform(ctx, open context.Context, n *node, ended chan<- *node) {
 			}
 		}()
 		before := *n
-		r.attempt(ctx, open, n, runner)
+		r.attempt(ctx, open, n, runner, workedBefore)
 		switch {
 		case n.Done() || n.gaveUp:
 		case n.excused[conflict] > before.excused[conflict]:
@@ -87,8 +88,9 @@ type ending struct {
 	panicked bool
 }
 
-// attempt runs one job for n, updates n, and releases its slot.
-func (r *run) attempt(ctx, open context.Context, n *node, runner *client.Runner) {
+// attempt runs one job for n, updates n, and releases its slot. workedBefore is r.worked as of when
+// the job began to wait.
+func (r *run) attempt(ctx, open context.Context, n *node, runner *client.Runner, workedBefore int64) {
 	defer r.slots.Release(1)
 	earlier := n.Result
 	n.Status, n.Err, n.gaveUp = Failed, errGoexit, true // stays if runTask does not return
@@ -111,7 +113,8 @@ func (r *run) attempt(ctx, open context.Context, n *node, runner *client.Runner)
 		r.yield(e.err) // the run's own job learns of that a moment later
 	case !e.started && errors.Is(e.err, backlog.ErrStalled):
 		// A nested job gives up on a full quota after a minute. A task waits on, like a job of its own.
-		if r.working.Load() == 0 {
+		// Work that has ended during its wait may just have made room, so the run must not yield then.
+		if r.working.Load() == 0 && r.worked.Load() == workedBefore {
 			r.yield(fmt.Errorf("%w: %w", errNoRoom, e.err))
 		}
 	default:
@@ -183,6 +186,7 @@ func (r *run) runTask(ctx context.Context, n *node, runner *client.Runner) (e en
 	result, err := runner.Run(ctx, func(ctx context.Context, g *client.Group) (err error) {
 		r.working.Add(1)
 		defer r.working.Add(-1)
+		defer r.worked.Add(1)
 		e.started = true
 		ctx, end := r.beginWork(ctx, r.taskName(n), t.Timeout)
 		defer end()
