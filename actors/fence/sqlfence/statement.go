@@ -3,15 +3,14 @@ package sqlfence
 import (
 	"context"
 	"database/sql"
-	"fmt"
-	"regexp"
+	"encoding/hex"
 	"strconv"
 	"strings"
 	"unicode"
 )
 
-// maxLiteralBytes limits text that becomes a literal, which doubles its size. Only a ledger's list
-// of locks can be longer.
+// maxLiteralBytes limits text that becomes a literal, which doubles its size. Only a ledger's lists
+// of locks and of jobs can be longer.
 const maxLiteralBytes = 4096
 
 // A statement is SQL with the arguments of its placeholders.
@@ -20,8 +19,24 @@ type statement struct {
 	args  []any
 }
 
-// placeholder matches the placeholders of all dialects. Our queries have no other ? or $.
-var placeholder = regexp.MustCompile(`\?|\$[1-9]`)
+// replacePlaceholders replaces the placeholders of any dialect, given their positions from 1. Our
+// queries have no other ? or $, and no $10.
+func replacePlaceholders(query string, with func(position int) string) string {
+	var replaced strings.Builder
+	for position := 1; ; position++ {
+		i := strings.IndexAny(query, "?$")
+		if i < 0 {
+			return replaced.String() + query
+		}
+		replaced.WriteString(query[:i])
+		if query[i] == '$' {
+			i++
+			position = int(query[i] - '0')
+		}
+		replaced.WriteString(with(position))
+		query = query[i+1:]
+	}
+}
 
 // bind returns a statement for one of the package's queries. Each argument is an int64, a []byte or
 // a string.
@@ -36,14 +51,7 @@ func (d Dialect) bind(query string, args ...any) statement {
 			return statement{query, args}
 		}
 	}
-	position := 0
-	return statement{query: placeholder.ReplaceAllStringFunc(query, func(match string) string {
-		position++
-		if match != "?" {
-			position = int(match[1] - '0')
-		}
-		return literals[position-1]
-	})}
+	return statement{query: replacePlaceholders(query, func(position int) string { return literals[position-1] })}
 }
 
 // literal returns SQL that has the same value as the parameter arg, if there is any. Only digits and
@@ -72,13 +80,13 @@ func (d Dialect) bytesLiteral(data string) (literal string, ok bool) {
 	case len(data) > maxLiteralBytes:
 		return "", false
 	case d == PostgreSQL:
-		return fmt.Sprintf("decode('%x', 'hex')", data), true
+		return "decode('" + hex.EncodeToString([]byte(data)) + "', 'hex')", true
 	case strings.ContainsFunc(data, func(r rune) bool { return r > unicode.MaxASCII }):
 		// The server may convert a parameter to the connection's character set, but never converts
 		// a literal, which would then miss the scope's existing row.
 		return "", false
 	}
-	return fmt.Sprintf("X'%x'", data), true
+	return "X'" + hex.EncodeToString([]byte(data)) + "'", true
 }
 
 // exec runs statements until one fails, and returns the result of the last. In PostgreSQL, adjacent
@@ -104,11 +112,35 @@ type querier interface {
 	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
 }
 
+// forQuery returns the statement for one of the package's queries. In PostgreSQL, it numbers any
+// question marks, and keeps the parameters, because pgx would prepare and cache each distinct text.
+func (d Dialect) forQuery(query string, args []any) statement {
+	if d != PostgreSQL {
+		return d.bind(query, args...)
+	}
+	return statement{replacePlaceholders(query, func(position int) string { return "$" + strconv.Itoa(position) }), args}
+}
+
 // queryRow runs one of the package's queries.
 func (f *Fence) queryRow(ctx context.Context, q querier, query string, args ...any) *sql.Row {
-	s := statement{query, args}
-	if f.dialect != PostgreSQL { // pgx would prepare and cache each distinct text
-		s = f.dialect.bind(query, args...)
-	}
+	s := f.dialect.forQuery(query, args)
 	return q.QueryRowContext(ctx, s.query, s.args...)
+}
+
+// queryTexts runs one of the package's queries that has one column.
+func (f *Fence) queryTexts(ctx context.Context, query string, args ...any) (texts []string, _ error) {
+	s := f.dialect.forQuery(query, args)
+	rows, err := f.db.QueryContext(ctx, s.query, s.args...)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	for rows.Next() {
+		var text string
+		if err := rows.Scan(&text); err != nil {
+			return nil, err
+		}
+		texts = append(texts, text)
+	}
+	return texts, rows.Err()
 }
