@@ -43,6 +43,7 @@ var endingClients = []endingClient{
 	{"Client.Run", appliesToGo, startRun},
 	{"Task.Func", appliesToGo, startFunc},
 	{"Task.Actor", appliesToActors, startActor},
+	{"graph", func(e ending) bool { return e.graph != "-" }, startGraph},
 	{"lkactor run", func(e ending) bool { return e.run != "-" }, startCommand},
 }
 

@@ -19,77 +19,78 @@ import (
 //	next     what a second job with the value does, if the first job has a value
 //	Go       all that the error matches; see matchedErrors
 //	run      the exit code of lkactor run
+//	graph    what becomes of a graph's task, which is a Checkpoint for once; see graphJob.verdict
 //	Python   the exception that leaves the block; SystemExit is followed by its code
 //
 // A row does not apply to the clients that have "-" in their column.
 const endingsTable = `
-event      work           once  outcome      history    next   Go                             run  Python
+event      work           once  outcome      history    next   Go                             run  graph    Python
 
-done       -              yes   Skipped      nothing    skips  nil                            0    AlreadyDoneError
-replaced   -              any   Replaced     nothing    runs   Replaced                       75   ReplacedError
-busy       -              any   Busy         nothing    runs   Locked                         75   LockedError
-elapsed    -              any   TimedOut     failed     runs   Locked,DeadlineExceeded        75   LockedError
-stopped    -              any   Canceled     canceled   runs   Canceled                       130  KeyboardInterrupt
-withdrawn  -              any   Revoked      canceled   runs   Revoked                        79   Error
+done       -              yes   Skipped      nothing    skips  nil                            0    -        AlreadyDoneError
+replaced   -              any   Replaced     nothing    runs   Replaced                       75   -        ReplacedError
+busy       -              any   Busy         nothing    runs   Locked                         75   -        LockedError
+elapsed    -              any   TimedOut     failed     runs   Locked,DeadlineExceeded        75   -        LockedError
+stopped    -              any   Canceled     canceled   runs   Canceled                       130  waits    KeyboardInterrupt
+withdrawn  -              any   Revoked      canceled   runs   Revoked                        79   final    Error
 
-held       succeeds       any   Succeeded    succeeded  skips  nil                            0    None
-held       fails          any   Failed       failed     runs   work                           3    ValueError
-held       panics         any   Panicked     panicked   runs   panic                          -    -
-held       killed         any   -            failed     runs   -                              137  -
-held       exit(0)        no    -            succeeded  -      -                              -    SystemExit(0)
-held       exit(0)        yes   -            failed     runs   -                              -    SystemExit(1)
-held       stop,succeeds  no    Succeeded    succeeded  -      nil                            0    -
-held       stop,succeeds  yes   Interrupted  canceled   runs   NotRecorded                    130  -
-held       stop,fails     any   Canceled     canceled   runs   work                           3    KeyboardInterrupt
+held       succeeds       any   Succeeded    succeeded  skips  nil                            0    done     None
+held       fails          any   Failed       failed     runs   work                           3    retried  ValueError
+held       panics         any   Panicked     panicked   runs   panic                          -    final    -
+held       killed         any   -            failed     runs   -                              137  -        -
+held       exit(0)        no    -            succeeded  -      -                              -    -        SystemExit(0)
+held       exit(0)        yes   -            failed     runs   -                              -    -        SystemExit(1)
+held       stop,succeeds  no    Succeeded    succeeded  -      nil                            0    -        -
+held       stop,succeeds  yes   Interrupted  canceled   runs   NotRecorded                    130  final    -
+held       stop,fails     any   Canceled     canceled   runs   work                           3    final    KeyboardInterrupt
 
-expired    succeeds       any   LeaseLost    lost       runs   LeaseLost                      79   LeaseLostError
-expired    fails          any   LeaseLost    lost       runs   work,LeaseLost                 79   ValueError
-expired    panics         any   Panicked     panicked   runs   panic                          -    -
-expired    killed         any   -            lost       runs   -                              79   -
-expired    exit(0)        any   -            lost       runs   -                              -    SystemExit(1)
-expired    stop,succeeds  any   LeaseLost    lost       runs   LeaseLost                      79   -
-expired    stop,fails     any   LeaseLost    lost       runs   work,LeaseLost                 79   KeyboardInterrupt
+expired    succeeds       any   LeaseLost    lost       runs   LeaseLost                      79   excused  LeaseLostError
+expired    fails          any   LeaseLost    lost       runs   work,LeaseLost                 79   excused  ValueError
+expired    panics         any   Panicked     panicked   runs   panic                          -    final    -
+expired    killed         any   -            lost       runs   -                              79   -        -
+expired    exit(0)        any   -            lost       runs   -                              -    -        SystemExit(1)
+expired    stop,succeeds  any   LeaseLost    lost       runs   LeaseLost                      79   final    -
+expired    stop,fails     any   LeaseLost    lost       runs   work,LeaseLost                 79   final    KeyboardInterrupt
 
-vanished   succeeds       any   LeaseLost    nothing    runs   LeaseLost                      79   LeaseLostError
-vanished   fails          any   LeaseLost    nothing    runs   work,LeaseLost                 79   ValueError
+vanished   succeeds       any   LeaseLost    nothing    runs   LeaseLost                      79   excused  LeaseLostError
+vanished   fails          any   LeaseLost    nothing    runs   work,LeaseLost                 79   excused  ValueError
 
-revoked    succeeds       any   Revoked      canceled   runs   LeaseLost,Revoked              79   LeaseLostError
-revoked    fails          any   Revoked      canceled   runs   work,LeaseLost,Revoked         79   ValueError
-revoked    panics         any   Panicked     panicked   runs   panic,LeaseLost,Revoked        -    -
-revoked    killed         any   -            canceled   runs   -                              79   -
-revoked    exit(0)        any   -            canceled   runs   -                              -    SystemExit(1)
-revoked    stop,succeeds  any   Revoked      canceled   runs   LeaseLost,Revoked              79   -
-revoked    stop,fails     any   Revoked      canceled   runs   work,LeaseLost,Revoked         79   KeyboardInterrupt
+revoked    succeeds       any   Revoked      canceled   runs   LeaseLost,Revoked              79   final    LeaseLostError
+revoked    fails          any   Revoked      canceled   runs   work,LeaseLost,Revoked         79   final    ValueError
+revoked    panics         any   Panicked     panicked   runs   panic,LeaseLost,Revoked        -    final    -
+revoked    killed         any   -            canceled   runs   -                              79   -        -
+revoked    exit(0)        any   -            canceled   runs   -                              -    -        SystemExit(1)
+revoked    stop,succeeds  any   Revoked      canceled   runs   LeaseLost,Revoked              79   final    -
+revoked    stop,fails     any   Revoked      canceled   runs   work,LeaseLost,Revoked         79   final    KeyboardInterrupt
 
-forced     succeeds       any   LeaseLost    lost       runs   LeaseLost,Revoked              79   LeaseLostError
-forced     fails          any   LeaseLost    lost       runs   work,LeaseLost,Revoked         79   ValueError
-forced     panics         any   Panicked     panicked   runs   panic,LeaseLost,Revoked        -    -
-forced     killed         any   -            lost       runs   -                              79   -
-forced     exit(0)        any   -            lost       runs   -                              -    SystemExit(1)
-forced     stop,succeeds  any   LeaseLost    lost       runs   LeaseLost,Revoked              79   -
-forced     stop,fails     any   LeaseLost    lost       runs   work,LeaseLost,Revoked         79   KeyboardInterrupt
+forced     succeeds       any   LeaseLost    lost       runs   LeaseLost,Revoked              79   final    LeaseLostError
+forced     fails          any   LeaseLost    lost       runs   work,LeaseLost,Revoked         79   final    ValueError
+forced     panics         any   Panicked     panicked   runs   panic,LeaseLost,Revoked        -    final    -
+forced     killed         any   -            lost       runs   -                              79   -        -
+forced     exit(0)        any   -            lost       runs   -                              -    -        SystemExit(1)
+forced     stop,succeeds  any   LeaseLost    lost       runs   LeaseLost,Revoked              79   final    -
+forced     stop,fails     any   LeaseLost    lost       runs   work,LeaseLost,Revoked         79   final    KeyboardInterrupt
 
-escalated  succeeds       any   LeaseLost    lost       runs   LeaseLost,Revoked              79   LeaseLostError
-escalated  fails          any   LeaseLost    lost       runs   work,LeaseLost,Revoked         79   ValueError
+escalated  succeeds       any   LeaseLost    lost       runs   LeaseLost,Revoked              79   final    LeaseLostError
+escalated  fails          any   LeaseLost    lost       runs   work,LeaseLost,Revoked         79   final    ValueError
 
-unnoticed  succeeds       any   LeaseLost    lost       runs   LeaseLost,Revoked              79   LeaseLostError
-unnoticed  fails          any   LeaseLost    lost       runs   work,LeaseLost,Revoked         79   ValueError
-unnoticed  panics         any   Panicked     panicked   runs   panic,LeaseLost,Revoked        -    -
-unnoticed  killed         any   -            lost       runs   -                              79   -
-unnoticed  exit(0)        any   -            lost       runs   -                              -    SystemExit(1)
-unnoticed  stop,succeeds  no    LeaseLost    lost       -      LeaseLost,Revoked              79   -
-unnoticed  stop,succeeds  yes   LeaseLost    lost       runs   LeaseLost,Revoked,NotRecorded  79   -
-unnoticed  stop,fails     any   LeaseLost    lost       runs   work,LeaseLost,Revoked         79   KeyboardInterrupt
+unnoticed  succeeds       any   LeaseLost    lost       runs   LeaseLost,Revoked              79   final    LeaseLostError
+unnoticed  fails          any   LeaseLost    lost       runs   work,LeaseLost,Revoked         79   final    ValueError
+unnoticed  panics         any   Panicked     panicked   runs   panic,LeaseLost,Revoked        -    final    -
+unnoticed  killed         any   -            lost       runs   -                              79   -        -
+unnoticed  exit(0)        any   -            lost       runs   -                              -    -        SystemExit(1)
+unnoticed  stop,succeeds  no    LeaseLost    lost       -      LeaseLost,Revoked              79   final    -
+unnoticed  stop,succeeds  yes   LeaseLost    lost       runs   LeaseLost,Revoked,NotRecorded  79   final    -
+unnoticed  stop,fails     any   LeaseLost    lost       runs   work,LeaseLost,Revoked         79   final    KeyboardInterrupt
 
-refused    succeeds       yes   NotRecorded  failed     runs   NotRecorded                    74   NotRecordedError
-refused    fails          yes   Failed       failed     runs   work                           3    ValueError
-refused    panics         yes   Panicked     panicked   runs   panic                          -    -
-refused    killed         yes   -            failed     runs   -                              137  -
-refused    exit(0)        yes   -            failed     runs   -                              -    SystemExit(1)
-refused    stop,succeeds  yes   Interrupted  canceled   runs   NotRecorded                    130  -
-refused    stop,fails     yes   Canceled     canceled   runs   work                           3    KeyboardInterrupt
+refused    succeeds       yes   NotRecorded  failed     runs   NotRecorded                    74   -        NotRecordedError
+refused    fails          yes   Failed       failed     runs   work                           3    -        ValueError
+refused    panics         yes   Panicked     panicked   runs   panic                          -    -        -
+refused    killed         yes   -            failed     runs   -                              137  -        -
+refused    exit(0)        yes   -            failed     runs   -                              -    -        SystemExit(1)
+refused    stop,succeeds  yes   Interrupted  canceled   runs   NotRecorded                    130  -        -
+refused    stop,fails     yes   Canceled     canceled   runs   work                           3    -        KeyboardInterrupt
 
-stale      succeeds       yes   NotRecorded  failed     runs   NotRecorded,StaleToken         79   NotRecordedError
+stale      succeeds       yes   NotRecorded  failed     runs   NotRecorded,StaleToken         79   -        NotRecordedError
 `
 
 // An ending is a row of endingsTable, for a job either with or without once.
@@ -98,7 +99,8 @@ type ending struct {
 	once        bool
 
 	outcome, history, next string
-	goError, run, python   string
+	goError, run, graph    string
+	python                 string
 }
 
 func (e ending) String() string {
@@ -130,14 +132,14 @@ func parseEndings(t *testing.T) []ending {
 			continue
 		}
 		onces := map[string][]bool{"no": {false}, "yes": {true}, "any": {false, true}}
-		if len(f) != 9 || onces[f[2]] == nil {
+		if len(f) != 10 || onces[f[2]] == nil {
 			t.Fatalf("malformed row %q", row)
 		}
 		for _, once := range onces[f[2]] {
 			endings = append(endings, ending{
 				event: f[0], work: f[1], once: once,
 				outcome: f[3], history: f[4], next: f[5],
-				goError: f[6], run: f[7], python: f[8],
+				goError: f[6], run: f[7], graph: f[8], python: f[9],
 			})
 		}
 	}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/locktest"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
@@ -161,6 +162,7 @@ type trial struct {
 	session string       // of the job, once it is queued or working
 	token   client.Token // of the job, once it is working
 	blocker *client.Session
+	ledger  *locktest.Ledger[int] // takes the place of once for a graph
 }
 
 func (s *endingsService) newTrial(t *testing.T, e ending, hasStarted func()) *trial {
@@ -266,6 +268,11 @@ func (tr *trial) runOther(option client.Option) {
 
 // runNext returns what a second job with the value does.
 func (tr *trial) runNext() string {
+	if tr.ledger != nil {
+		done, err := tr.ledger.Done(tr.ctx, tr.name+"/task", onceValue)
+		check(tr.t, err)
+		return map[bool]string{false: "runs", true: "skips"}[done]
+	}
 	job := tr.otherJob(client.Once(onceValue))
 	_, err := tr.client.Run(tr.ctx, job, func(context.Context, *client.Group) error { return errWork })
 	if errors.Is(err, errWork) {

@@ -30,6 +30,7 @@ import (
 
 const (
 	engineVariable = "GRAPH_TEST_ENGINE" // makes the test binary the scheduler
+	todayVariable  = "GRAPH_TEST_TODAY"  // the day on which the test began, in Berlin
 	backfillDays   = 100
 	kills          = 12
 )
@@ -38,12 +39,19 @@ func TestMain(m *testing.M) {
 	switch engine := os.Getenv(engineVariable); engine {
 	case "":
 		envtest.Clear()
+		os.Setenv(todayVariable, time.Now().In(must(time.LoadLocation("Europe/Berlin"))).Format(time.DateOnly))
 		m.Run()
 	case "main":
+		firstDay = daysAgo(3)
 		main()
 	default:
+		firstDay = daysAgo(backfillDays)
 		backfill(engine)
 	}
+}
+
+func daysAgo(n int) time.Time {
+	return must(time.Parse(time.DateOnly, os.Getenv(todayVariable))).AddDate(0, 0, -n)
 }
 
 func must[T any](value T, err error) T {
@@ -69,7 +77,7 @@ func backfill(engine string) {
 	for session, err := range admin.New(c).Sessions(context.Background(), "") {
 		_, _ = admin.New(c).RevokeSession(context.Background(), must(session, err).Info.Id, true)
 	}
-	if err := run(system, c, backfillDays); err != nil {
+	if err := run(system, c); err != nil {
 		log.Fatal(err)
 	}
 }
