@@ -58,11 +58,8 @@ func (j *graphJob) finish() {
 
 // verdict says whether the first attempt was the last, has counted, or was excused.
 func (j *graphJob) verdict() string {
-	switch {
-	case j.task.Done():
+	if j.task.Done() {
 		return "done"
-	case j.task.Status == graph.NotStarted:
-		return "waits"
 	}
 	return map[int]string{0: "final", 1: "final", 2: "retried", 3: "excused"}[j.task.Attempts]
 }

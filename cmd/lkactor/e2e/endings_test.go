@@ -22,7 +22,8 @@ import (
 //	graph    what becomes of a graph's task, which is a Checkpoint for once; see graphJob.verdict
 //	Python   the exception that leaves the block; SystemExit is followed by its code
 //
-// A row does not apply to the clients that have "-" in their column.
+// A row does not apply to the clients that have "-" in their column. A graph that is stopped reports
+// its waiting tasks itself, and distrusts any success after the stop.
 const endingsTable = `
 event      work           once  outcome      history    next   Go                             run  graph    Python
 
@@ -30,7 +31,7 @@ done       -              yes   Skipped      nothing    skips  nil              
 replaced   -              any   Replaced     nothing    runs   Replaced                       75   -        ReplacedError
 busy       -              any   Busy         nothing    runs   Locked                         75   -        LockedError
 elapsed    -              any   TimedOut     failed     runs   Locked,DeadlineExceeded        75   -        LockedError
-stopped    -              any   Canceled     canceled   runs   Canceled                       130  waits    KeyboardInterrupt
+stopped    -              any   Canceled     canceled   runs   Canceled                       130  -        KeyboardInterrupt
 withdrawn  -              any   Revoked      canceled   runs   Revoked                        79   final    Error
 
 held       succeeds       any   Succeeded    succeeded  skips  nil                            0    done     None
