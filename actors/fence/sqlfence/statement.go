@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"strconv"
 	"strings"
-	"unicode"
 )
 
 // maxLiteralBytes limits text that becomes a literal, which doubles its size. Only a ledger's lists
@@ -81,7 +80,7 @@ func (d Dialect) bytesLiteral(data string) (literal string, ok bool) {
 		return "", false
 	case d == PostgreSQL:
 		return "decode('" + hex.EncodeToString([]byte(data)) + "', 'hex')", true
-	case strings.ContainsFunc(data, func(r rune) bool { return r > unicode.MaxASCII }):
+	case isBeyondASCII(data):
 		// The server may convert a parameter to the connection's character set, but never converts
 		// a literal, which would then miss the scope's existing row.
 		return "", false

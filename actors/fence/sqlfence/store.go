@@ -33,6 +33,9 @@ func (s Store) Write(ctx context.Context, scope, key, value string, token fence.
 	if err := fence.ValidateName(key); err != nil {
 		return err
 	}
+	if err := s.checkBytes(ctx, key); err != nil {
+		return err
+	}
 	// No statement follows the write, so Write needs no savepoint. If Galera silently ended the
 	// transaction during the token check, the write would commit unfenced. Races on a real cluster
 	// have never produced an unfenced write here.
@@ -50,6 +53,9 @@ func (s Store) Write(ctx context.Context, scope, key, value string, token fence.
 // Read implements [fence.Store].
 func (s Store) Read(ctx context.Context, scope, key string) (value string, ok bool, err error) {
 	if err := errors.Join(fence.ValidateName(scope), fence.ValidateName(key)); err != nil {
+		return "", false, err
+	}
+	if err := s.checkBytes(ctx, scope, key); err != nil {
 		return "", false, err
 	}
 	var data []byte

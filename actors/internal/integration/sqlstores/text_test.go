@@ -6,12 +6,15 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"os"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/fence"
 	"github.com/leasekeeper/lkactor/actors/fence/sqlfence"
+	"github.com/leasekeeper/lkactor/actors/graph"
 )
 
 // Earlier versions sent all text as parameters. A literal must find their rows, and store the same
@@ -38,6 +41,9 @@ func TestLiteralsMatchParameters(t *testing.T) {
 			store := sqlfence.NewStore(h.db, h.dialect)
 			ledger := sqlfence.NewLedger(h.db, h.dialect)
 			for _, name := range names {
+				if name == "é" && (strings.Contains(setting, "client_encoding") || strings.Contains(setting, "_connection")) {
+					continue // see TestConvertingConnectionIsRefused
+				}
 				scope := h.scope(fmt.Sprint(i, "/", name))
 				_, err := h.db.Exec(h.bind("INSERT INTO lkactor_fence VALUES (?, ?)"), []byte(scope), 5)
 				h.check(err)
@@ -60,6 +66,75 @@ func TestLiteralsMatchParameters(t *testing.T) {
 				h.wantTokens(map[string]fence.Token{scope: 6})
 			}
 		}
+	})
+}
+
+// documentedConversion returns the statement of the reference that begins with prefix.
+func (h *harness) documentedConversion(prefix string) string {
+	text, err := os.ReadFile("../../../../docs/reference/ledger.md")
+	h.check(err)
+	return regexp.MustCompile("(?s)" + regexp.QuoteMeta(prefix) + ".*?;").FindString(string(text))
+}
+
+func TestLatin1ConnectionIsRefused(t *testing.T) {
+	h := newHarness(t, postgres)
+	h.exec("CREATE DATABASE latin1 ENCODING 'LATIN1' TEMPLATE template0")
+	open := func(options string) (*sql.DB, sqlfence.Ledger) {
+		db, err := sql.Open("pgx", strings.Replace(h.dsn(h.location), "/postgres?", "/latin1?"+options, 1))
+		h.check(err)
+		h.Cleanup(func() { db.Close() })
+		return db, sqlfence.NewLedger(db, h.dialect)
+	}
+	db, latin1 := open("")
+	h.check(latin1.CreateSchema(h.ctx))
+	tokens := map[string]fence.Token{"Genève": 1}
+	_, err := latin1.Commit(h.ctx, "Zürich", "mon", tokens, h.mustNotRun)
+	h.wantAdvice(err, "client_encoding=UTF8")
+	_, err = latin1.Done(h.ctx, "Bern", "März")
+	h.wantError(err, fence.ErrInvalid)
+	mail := graph.Checkpoint(latin1, "mail", func(context.Context, graph.Attempt) error { return h.mustNotRun(nil) })
+	_, err = graph.Run(h.ctx, h.engine(), h.graph("mon", graph.Task{Name: "Zürich", Work: mail}))
+	h.wantError(err, fence.ErrInvalid)
+	_, err = latin1.Commit(h.ctx, "Bern", "mon", tokens, noop)
+	h.check(err)
+
+	_, err = db.Exec("INSERT INTO lkactor_ledger VALUES ($1, 'mon', now(), $2)", "Zürich", `["Genève"]`) // as before
+	h.check(err)
+	db, utf8 := open("client_encoding=UTF8&")
+	_, err = utf8.Commit(h.ctx, "Köln", "mon", tokens, noop) // which must not be converted again
+	h.check(err)
+	_, err = db.Exec(h.documentedConversion("UPDATE lkactor_ledger SET job = convert_from"))
+	h.check(err)
+	for _, job := range []string{"Zürich", "Bern", "Köln"} {
+		_, err = utf8.Commit(h.ctx, job, "mon", tokens, h.mustNotRun)
+		h.check(err)
+	}
+}
+
+func TestConvertingConnectionIsRefused(t *testing.T) {
+	forEach(t, mysqlBackends, func(h *harness) {
+		h = h.newDatabase()
+		h.ledger()
+		store := sqlfence.NewStore(h.db, h.dialect)
+		h.check(store.CreateSchema(h.ctx))
+		for charset, name := range map[string]string{"utf16": "Bern", "latin1": "Zürich"} {
+			h := h.connect(h.location)
+			h.db.SetMaxOpenConns(1)
+			h.exec("SET character_set_connection = " + charset)
+			_, commitErr := sqlfence.NewLedger(h.db, h.dialect).Commit(h.ctx, name, "mon", h.slot(0), h.mustNotRun)
+			writeErr := sqlfence.NewStore(h.db, h.dialect).Write(h.ctx, "scope", name, "value", 1)
+			for _, err := range []error{commitErr, writeErr, h.fence.Guard(h.ctx, name, 1, h.mustNotRun)} {
+				h.wantError(err, fence.ErrInvalid)
+				h.wantAdvice(err, "charset=utf8mb4")
+			}
+			if charset == "utf16" { // as before
+				_, err := h.db.Exec("INSERT INTO lkactor_fence VALUES (?, 7), (?, 7)", "Bern", "Köln")
+				h.check(err)
+			}
+		}
+		h.exec(h.documentedConversion("INSERT INTO lkactor_fence"))
+		h.wantError(h.fence.Guard(h.ctx, "Bern", 6, h.mustNotRun), fence.ErrStaleToken)
+		h.wantError(h.fence.Guard(h.ctx, "Köln", 6, h.mustNotRun), fence.ErrStaleToken)
 	})
 }
 
