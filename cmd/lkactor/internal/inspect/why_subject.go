@@ -21,8 +21,8 @@ type subject struct {
 
 func (s subject) isEmpty() bool { return s.lock == nil && len(s.sessions) == 0 }
 
-// findSubject returns the lock and the sessions of the given name. If the user may not see such a
-// lock, that is an error only if no session matches either.
+// findSubject returns the lock and the sessions of the given name, or else the sessions of such a
+// run of a graph. If the user may not see the lock, that is an error only if no session matches.
 func findSubject(ctx context.Context, c *client.Client, name string, onlySession, onlyLock bool) (subject, error) {
 	var s subject
 	var denied error
@@ -39,6 +39,9 @@ func findSubject(ctx context.Context, c *client.Client, name string, onlySession
 	}
 	if onlySession || !onlyLock {
 		sessions, err := cli.FindSessions(ctx, c, name, s.lock == nil)
+		if err == nil && len(sessions) == 0 && s.lock == nil {
+			sessions, err = cli.FindGraphRun(ctx, c, name)
+		}
 		if err != nil {
 			return subject{}, err
 		}

@@ -24,10 +24,13 @@ func (c *convoy) RoundTrip(_ context.Context, req *pb.Request) (*pb.Response, er
 }
 
 // add opens a session that acquires locks. The lock "pool" is shared.
-func (c *convoy) add(name string, locks ...string) {
+func (c *convoy) add(name string, locks ...string) { c.addLabeled(name, nil, locks...) }
+
+func (c *convoy) addLabeled(name string, labels map[string]string, locks ...string) {
 	id := fmt.Sprint("id", c.Stats().SessionsOpened)
 	apply := func(req *pb.Request) { c.Apply(&pb.Command{NewSessionId: id, Kind: &pb.Command_Request{Request: req}}) }
-	apply(&pb.Request{Op: &pb.Request_OpenSession{OpenSession: &pb.OpenSessionRequest{Name: name}}})
+	open := &pb.OpenSessionRequest{Name: name, Metadata: labels}
+	apply(&pb.Request{Op: &pb.Request_OpenSession{OpenSession: open}})
 	for i, lock := range locks {
 		req := &pb.AcquireRequest{SessionId: id, Seq: uint64(i + 1), Lock: lock}
 		if lock == "pool" {
@@ -81,6 +84,30 @@ func TestWhyShortensAConvoy(t *testing.T) {
 				t.Errorf("with --all, got\n%s", text)
 			}
 		})
+	}
+}
+
+func TestWhyAcceptsTheNameOfAGraphsRun(t *testing.T) {
+	service := &convoy{Machine: machine.NewLive()}
+	run := func(id string) map[string]string {
+		return map[string]string{pb.MetadataGraphName: "warehouse", pb.MetadataGraphID: id}
+	}
+	service.add("backup", "orders")
+	service.addLabeled("runs/warehouse/jan-1", run("jan-1"), "runs/warehouse")
+	service.addLabeled("warehouse/jan-1/load", run("jan-1"), "orders")
+	service.addLabeled("runs/warehouse/jan-10", run("jan-10"), "runs/warehouse")
+	c := client.New(service)
+	defer c.Close()
+
+	for name, want := range map[string]string{"warehouse/jan-1": "backup", "warehouse/jan-10": "runs/warehouse/jan-1"} {
+		tree := newWaitTree(NewWhy(), c, false)
+		check(t, tree.build(t.Context(), name, false, false))
+		if tree.blocker == nil || tree.blocker.session().Name != want {
+			t.Errorf("the root blocker of %s is %v, want %s:\n%s", name, tree.blocker, want, &tree.text)
+		}
+	}
+	if s, err := findSubject(t.Context(), c, "warehouse/jan", false, false); err != nil || !s.isEmpty() {
+		t.Errorf("a part of a run's name has found %v, %v", s, err)
 	}
 }
 
