@@ -1,6 +1,8 @@
 package feed
 
 import (
+	"time"
+
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -9,8 +11,11 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-// This file adds wall-clock times to the responses that the console shows. A client cannot compute
-// them from durations, because the engine's clock stands still during an outage (E5).
+// This file converts the engine's instants for responses. The engine's clock stands still during an
+// outage (E5), but the times and durations that people read must agree with the wall clock.
+
+// Between returns the time between two instants, including the recent outages.
+func (f *Feed) Between(from, to lease.Instant) time.Duration { return f.tracker.length(span{from, to}) }
 
 // Since returns the time from which the feed has seen the events of m, or nil if it is unknown.
 func (f *Feed) Since(m *machine.Machine) *timestamppb.Timestamp {
@@ -20,10 +25,15 @@ func (f *Feed) Since(m *machine.Machine) *timestamppb.Timestamp {
 	return timestamppb.New(f.since)
 }
 
-// AddTimes says when the leases and waits began. Their durations must end at now.
+// AddTimes says when the leases and waits began. Their durations must end at now, and include
+// the outages.
 func (c Clock) AddTimes(holders []*pb.Holder, waiters []*pb.Waiter, now lease.Instant) {
+	if c.epoch == nil {
+		return
+	}
+	end := c.epoch.Add(time.Duration(now))
 	before := func(d *durationpb.Duration) *timestamppb.Timestamp {
-		return c.wall(now.Add(-lease.Duration(d.AsDuration())))
+		return timestamppb.New(end.Add(-d.AsDuration()).Truncate(precision))
 	}
 	for _, h := range holders {
 		h.Since = before(h.HeldFor)

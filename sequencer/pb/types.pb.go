@@ -948,8 +948,7 @@ type Holder struct {
 	// The version and the value of the request, as in AcquireRequest.
 	Latest int64  `protobuf:"varint,5,opt,name=latest,proto3" json:"latest,omitempty"`
 	Once   string `protobuf:"bytes,6,opt,name=once,proto3" json:"once,omitempty"`
-	// When the lease was granted. Subtracting held_for from the current time would miss the outages
-	// (E5). Only in GetLock with timeline, and in the roots of GetWaitChain.
+	// When the lease was granted. Only in GetLock with timeline, and in the roots of GetWaitChain.
 	Since         *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=since,proto3" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

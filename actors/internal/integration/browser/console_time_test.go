@@ -3,6 +3,7 @@
 package browser
 
 import (
+	"strconv"
 	"testing"
 	"time"
 
@@ -13,11 +14,13 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-func TestConsoleShowsWhenLeasesAndWaitsBeganBeforeAnOutage(t *testing.T) {
+func TestConsoleTimesIncludeOutages(t *testing.T) {
 	t.Parallel()
 	history := &past{outages: []outage{{310, 300}}, frozen: 2 * time.Hour}
 	history.job(700, "holder", "h", "L")
 	history.job(600, "waiter", "h", "L")
+	history.resize(650, "pool", 0)
+	history.job(640, "pooled", "h").takeSlot(640, "pool")
 	p := openConsole(t, history.serve(t, server.Config{}).url, "#/lock?name=L")
 	start := history.commands[0].GetTick().WallTime.AsTime()
 	timeOf := func(ago time.Duration) string {
@@ -26,9 +29,39 @@ func TestConsoleShowsWhenLeasesAndWaitsBeganBeforeAnOutage(t *testing.T) {
 	p.awaitText("[data-key=Holders]", "holder")
 	p.wantText("[data-key=Holders]", timeOf(700*time.Second))
 	p.wantText("[data-key=Queue]", timeOf(600*time.Second))
+	p.wantText("[data-key=Holders]", " 2h 1")
+	p.wantCount(`.bar[title*="for 2h "]`, 2)
 	p.visit(sessionPage("waiter", "h"))
 	p.awaitText(".callout", "holder")
-	p.wantText(".callout", timeOf(700*time.Second))
+	p.wantText(".callout", timeOf(700*time.Second), "for 2h 1")
+	p.visit("#/")
+	p.awaitText(rootsCard, "holder")
+	p.wantText(".tiles", "longest 2h 1")
+
+	// The page computes the time of a pause from a duration, so it may be off by the call's latency.
+	for _, page := range []string{"#/lock?name=pool", sessionPage("pooled", "h")} {
+		p.visit(page)
+		p.awaitText(".callout", "paused pool at")
+		offset := p.eval(`(() => {
+			const [, day, clock] = %s.match(/paused pool at (\S+ )?([\d:]{8})/);
+			const want = new Date(%d);
+			return Math.abs(new Date((day ?? want.toLocaleDateString("sv") + " ") + clock) - want);
+		})()`, textOf(".callout"), start.Add(pastLength-650*time.Second).UnixMilli())
+		if millis, err := strconv.Atoi(offset); err != nil || millis > int(waitTimeout.Milliseconds()) {
+			t.Errorf("on %s, the time of the pause is off by %s ms", page, offset)
+		}
+	}
+}
+
+func TestConsoleChartsLeaveAGapForAnOutage(t *testing.T) {
+	t.Parallel()
+	history := &past{outages: []outage{{20, 10}}, frozen: 2 * time.Hour}
+	history.job(30, "before", "h", "L")
+	p := openConsole(t, history.serve(t, server.Config{}).url, "")
+	p.awaitText("[data-key='Grant rate']", "/s over")
+	if peak := p.text("[data-key='Grant rate'] .peak"); peak != "" {
+		t.Errorf("the last minutes show a grant from two hours ago, with a rate of %s", peak)
+	}
 }
 
 func TestConsoleShowsTimesOfDay(t *testing.T) {
