@@ -53,13 +53,20 @@ export const { timeZone } = Intl.DateTimeFormat().resolvedOptions();
 
 const twoDigits = (...numbers) => numbers.map((n) => String(n).padStart(2, "0"));
 
+const day = (date) => twoDigits(date.getFullYear(), date.getMonth() + 1, date.getDate()).join("-");
+
+/** Formats an API timestamp as the value of an input of the type "datetime-local". */
+export function inputTime(value) {
+  const time = new Date(value);
+  return `${day(time)}T${twoDigits(time.getHours(), time.getMinutes()).join(":")}`;
+}
+
 /**
  * Formats an API timestamp or a time in milliseconds as "14:05:09", or as "2026-03-01 14:05:09" if
  * it is not today.
  */
 export function timeOfDay(value) {
   const time = new Date(value);
-  const day = (date) => twoDigits(date.getFullYear(), date.getMonth() + 1, date.getDate()).join("-");
   const clock = twoDigits(time.getHours(), time.getMinutes(), time.getSeconds()).join(":");
   return day(time) === day(new Date(serverNow())) ? clock : `${day(time)} ${clock}`;
 }

@@ -1,4 +1,4 @@
-// Runs ListJobs for the current page. It reads a day of history, which is too slow for a page to
+// Runs ListJobs for the current page. It reads the history, which is too slow for a page to
 // wait for, and too expensive to repeat with every poll.
 
 import { serverNow, streamAdmin } from "./api.js";
@@ -25,18 +25,21 @@ export function stopJobSearch() {
 }
 
 /**
- * Returns the search for the jobs whose names contain text, and starts or repeats it if that is
- * due and isSettled(search) is false. The search changes as responses arrive. It has these fields:
+ * Returns the search for a query, and starts or repeats it if that is due and isSettled(search) is
+ * false. The query has the optional fields of a ListJobsRequest. The search changes as responses
+ * arrive. It has these fields:
  *
+ *   request  the ListJobsRequest
  *   answer   the latest ListJobsResponse, if any; a provisional one never replaces a complete one
  *   time     the server's time in milliseconds when the search for that answer began
  *   error    why the last attempt failed, if it did
  *   running  whether a call is in progress
  */
-export function searchJobs(text = "", isSettled = () => false) {
-  if (current?.text !== text) {
+export function searchJobs({ text = "", from, to } = {}, isSettled = () => false) {
+  const request = { text, from: from || undefined, to: to || undefined };
+  if (JSON.stringify(current?.request) !== JSON.stringify(request)) {
     stopJobSearch();
-    current = { text, dueAt: 0 };
+    current = { request, dueAt: 0 };
   }
   if (performance.now() >= current.dueAt && !isSettled(current)) repeatJobSearch();
   return current;
@@ -54,7 +57,7 @@ export async function repeatJobSearch() {
   search.controller = controller;
   search.running = true;
   try {
-    await streamAdmin("ListJobs", { text: search.text }, controller.signal, (answer) => {
+    await streamAdmin("ListJobs", search.request, controller.signal, (answer) => {
       clearTimeout(watchdog);
       watchdog = watch();
       if (answer.provisional && search.answer && !search.answer.provisional) return;

@@ -19,6 +19,9 @@ export const required = /./s;
 /** The form of an optional parameter that is a position or a revision. */
 export const wholeNumber = /^\d{0,18}$/;
 
+/** The form of an optional parameter that is a time in UTC, such as "2026-03-01T03:00:00Z". */
+export const utcTime = /^(\d{4}(-\d\d){2}T\d\d(:\d\d){2}Z)?$/;
+
 /** Returns the form of a parameter that chooses one of states, which are [text, value] pairs. */
 export const oneOf = (states) => new RegExp(`^(${states.map(([, value]) => value).join("|")})$`);
 

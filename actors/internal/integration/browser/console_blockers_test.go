@@ -35,8 +35,19 @@ func TestConsoleTruncatedOverview(t *testing.T) {
 	}
 	p := openConsole(t, history.serve(t, server.Config{}).url, "")
 	p.awaitText(rootsCard, "this list is incomplete")
-	p.wantText(rootsCard+" tbody tr:first-child", "schema-migration", "8 deep")
+	p.wantText(rootsCard, "schema-migration", "8 deep")
 	p.screenshot("overview-truncated")
+}
+
+func TestConsoleListsTheBiggestBlockerFirst(t *testing.T) {
+	t.Parallel()
+	history := new(past)
+	history.job(3000, "oldest", "h", "L")
+	history.job(2900, "waiter", "h", "L")
+	history.addChain()
+	p := openConsole(t, history.serve(t, server.Config{}).url, "")
+	p.awaitText(rootsCard, "oldest")
+	p.wantText(rootsCard+" tbody tr:first-child", "schema-migration", "8 jobs")
 }
 
 func TestConsoleShowsBlockerAboveChartsOnPhone(t *testing.T) {

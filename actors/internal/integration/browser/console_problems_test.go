@@ -39,7 +39,7 @@ func TestConsoleShowsHowJobsEnded(t *testing.T) {
 
 	p.visit("#/problems")
 	p.awaitText(failedJobs, "buggy")
-	p.wantText(failedJobs, "panicked", "exit code 3", "Nothing is known from before")
+	p.wantText(failedJobs, "panicked", "exit code 3", "the latest failures since")
 	p.wantCount(".problems li", 4)
 	p.audit("problems-failed")
 

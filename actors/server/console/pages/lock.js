@@ -8,7 +8,7 @@ import { href, required, wholeNumber } from "../route.js";
 import { rootCallout } from "../ui/chain.js";
 import { badge, card, columns, heading, icon, none, note, table, tiles } from "../ui/components.js";
 import { lockMode, paged, revokedMark } from "../ui/lists.js";
-import { fullName, host, metadata, pastSessionLink, sessionLink, sessionOnHost } from "../ui/names.js";
+import { fullName, host, metadata, pastSessionLink, sessionHref, sessionLink, sessionOnHost } from "../ui/names.js";
 import { outcomeBadge } from "../ui/outcomes.js";
 import { describeSize, hasSize, isPaused, isQueuePaused, requestMode, slotsOf } from "../ui/pools.js";
 import { loadProblems, problemsCard } from "../ui/problems.js";
@@ -55,9 +55,7 @@ export function view(app, { lock, intervals, problems, chain }) {
     heading(fullName(lock.name), {
       parent: { text: "Locks", href: href("locks") },
       status: lockMode(lock),
-      actions:
-        chain &&
-        h("a", { class: "button", href: href("session", { id: lock.waiters[0].session.id }) }, "Show wait chain"),
+      actions: chain && h("a", { class: "button", href: sessionHref(lock.waiters[0].session) }, "Show wait chain"),
     }),
     chain && rootCallout(app, chain),
     hasSize(lock) && sizeCallout(app, lock),

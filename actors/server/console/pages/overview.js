@@ -11,7 +11,7 @@ import { chart } from "../ui/chart.js";
 import { clusterCard } from "../ui/cluster.js";
 import { badge, card, columns, heading, icon, muted, none, note, table, tiles } from "../ui/components.js";
 import { failedJobList, hasFailed, searchFailure } from "../ui/jobs.js";
-import { host, lockLink, pastSessionLink, sessionLink } from "../ui/names.js";
+import { host, lockLink, pastSessionLink, sessionHref, sessionLink } from "../ui/names.js";
 import { hasSize, resumeHint, sizeBadge } from "../ui/pools.js";
 import { allProblems, beginsRecently, problemList, sinceNote } from "../ui/problems.js";
 import { firstLock } from "../ui/states.js";
@@ -30,7 +30,7 @@ const isComplete = ({ answer }) => Boolean(answer && !answer.provisional);
 export async function load() {
   const [stats, problems] = await Promise.all([call("GetStats"), call("ListProblems", { pageSize: problemsPerKind })]);
   // The history has the failed jobs that a restarted server has forgotten. One search finds them all.
-  const jobSearch = beginsRecently(problems) && searchJobs("", isComplete);
+  const jobSearch = beginsRecently(problems) && searchJobs({}, isComplete);
   if (stats.totals) return { stats, problems, jobSearch, inUse: stats.totals.heldLocks + stats.totals.pausedPools };
   const { locks } = await call("ListLocks", { pageSize: 1 });
   return { stats, problems, jobSearch, inUse: locks.length };
@@ -171,16 +171,18 @@ function rootsCard({ roots, rootCount, truncated }) {
   };
   const chain = ({ chainLength, chainStart }) => {
     const dots = Array.from({ length: Math.min(chainLength, maxChainDots) + 1 }, () => h("i", {}));
-    const target = href("session", { id: chainStart.id });
+    const target = sessionHref(chainStart);
     return h("a", { class: "chain", href: target }, h("span", {}, dots), `${number(chainLength)} deep`);
   };
+  // Among equals, the server's order remains, which has the longest wait first.
+  const biggestFirst = roots.toSorted((a, b) => b.blocked - a.blocked);
   return card(
     "Root blockers",
     rootCount > roots.length
-      ? `${number(roots.length)} of ${number(rootCount)}: the longest waits and the most blocked jobs`
-      : "Longest wait first",
+      ? `${number(roots.length)} of ${number(rootCount)}: the most blocked jobs and the longest waits`
+      : "Most blocked jobs first",
     roots.length > 0 &&
-      table(roots, blockerKey, [
+      table(biggestFirst, blockerKey, [
         ["Root blocker", who],
         ["Host", unlessHidden(blockerHost)],
         ["Holds", unlessHidden(blockerLocks)],

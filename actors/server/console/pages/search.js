@@ -18,7 +18,7 @@ const searchText = ({ contains, prefix }) => (contains ?? prefix ?? "").trim();
 
 export async function load(params) {
   const request = { contains: searchText(params), pageSize };
-  const jobSearch = searchJobs(request.contains);
+  const jobSearch = searchJobs({ text: request.contains });
   const [locks, sessions] = await Promise.all([
     loadPage("ListLocks", "locks", request),
     loadPage("ListSessions", "sessions", request),

@@ -7,10 +7,10 @@ import { h } from "../dom.js";
 import { count, duration, enumText, number } from "../format.js";
 import { searchJobs } from "../jobsearch.js";
 import { apiKey } from "../key.js";
-import { href, required, wholeNumber } from "../route.js";
+import { href, required, utcTime, wholeNumber } from "../route.js";
 import { chainGraph, rootCallout } from "../ui/chain.js";
 import { badge, card, columns, facts, heading, muted, none, note, table } from "../ui/components.js";
-import { jobLink, runText, searchNotes } from "../ui/jobs.js";
+import { jobLink, jobNameOf, runText, searchNotes } from "../ui/jobs.js";
 import { awaitedLocks, paged, revokedMark, sessionState } from "../ui/lists.js";
 import { fullName, host, lockLink, name, sessionLink } from "../ui/names.js";
 import { outcomeBadge } from "../ui/outcomes.js";
@@ -22,7 +22,7 @@ import { fullPage } from "../ui/states.js";
 
 export const section = "sessions";
 
-export const forms = { id: required, cursor: wholeNumber, requested: wholeNumber };
+export const forms = { id: required, cursor: wholeNumber, requested: wholeNumber, from: utcTime, to: utcTime };
 
 export function title(app, data) {
   const info = data?.session?.info ?? data?.ended;
@@ -35,7 +35,7 @@ let lastOpen;
 
 const findRun = (search, id) => search?.answer?.runs.find(({ session }) => session.id === id);
 
-export async function load({ id: sessionId, lock, job }) {
+export async function load({ id: sessionId, lock, job, from, to }) {
   const key = apiKey();
   // Another user's session is visible only while it holds or awaits one of this user's locks.
   let denial;
@@ -62,7 +62,8 @@ export async function load({ id: sessionId, lock, job }) {
   const outcome = records.find((record) => record.outcome)?.outcome;
   const jobName = ended?.name ?? job;
   if (denial && !jobName) throw denial;
-  const jobSearch = jobName && searchJobs(jobName, (search) => findRun(search, sessionId)?.ended);
+  const hasEnded = (search) => findRun(search, sessionId)?.ended;
+  const jobSearch = jobName && searchJobs({ text: jobName, from, to }, hasEnded);
   return { ended, jobSearch, isHidden: Boolean(denial), outcome, lock, intervals, problems };
 }
 
@@ -82,7 +83,8 @@ export function view(app, data) {
     const explanation = data.isHidden
       ? note("This session is open, but it no longer holds or awaits any of your locks.")
       : note("This session is not open. It was closed or has expired.");
-    const details = card("Details", null, explanation, facts([["Job", jobLink(ended.name)], ...sessionFacts(ended)]));
+    const job = jobLink(jobNameOf(ended), app.params);
+    const details = card("Details", null, explanation, facts([["Job", job], ...sessionFacts(ended)]));
     const reported = data.outcome ? outcomeBadge(data.outcome) : badge("neutral", data.isHidden ? "open" : "ended");
     const status = run?.ended ? runText(run) : reported;
     return [
@@ -91,8 +93,9 @@ export function view(app, data) {
     ];
   }
   if (!session) {
-    const text = h("p", {}, "It was closed, has expired or never existed.");
-    return fullPage("session", "This session is not open", text, data.jobSearch && searchNotes(data.jobSearch));
+    const summary = data.isHidden ? "This session is outside your prefixes" : "This session is not open";
+    const text = !data.isHidden && h("p", {}, "It was closed, has expired or never existed.");
+    return fullPage("session", summary, text, data.jobSearch && searchNotes(data.jobSearch));
   }
   const isWaiting = chain.links.length > 0;
   const awaited = contended.filter((lock) => !isQueuePaused(lock));
