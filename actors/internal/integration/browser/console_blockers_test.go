@@ -35,7 +35,7 @@ func TestConsoleTruncatedOverview(t *testing.T) {
 	}
 	p := openConsole(t, history.serve(t, server.Config{}).url, "")
 	p.awaitText(rootsCard, "this list is incomplete")
-	p.wantText(rootsCard, "schema-migration", "8 deep")
+	p.wantText(rootsCard+" tbody tr:nth-child(-n+2)", "schema-migration", "8 deep")
 	p.screenshot("overview-truncated")
 }
 

@@ -29,8 +29,8 @@ func TestConsoleFindsRootOfChainWithinThreeClicks(t *testing.T) {
 	p := openConsole(t, history.serve(t, server.Config{}).url, "")
 	const rootBlocker = "schema-migration on db-ops-02 has held warehouse/schema"
 
-	// From the overview, without knowing any name.
-	p.awaitText(rootsCard+" tbody tr:first-child", "schema-migration db-ops-02")
+	// From the overview, without knowing any name. Only the biggest blocker comes before it.
+	p.awaitText(rootsCard+" tbody tr:nth-child(2)", "schema-migration db-ops-02")
 	p.click("a", "8 deep")
 	p.awaitText(".callout", rootBlocker)
 	p.wantCount(".graph .session", 9)

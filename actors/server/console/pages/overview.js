@@ -174,13 +174,14 @@ function rootsCard({ roots, rootCount, truncated }) {
     const target = sessionHref(chainStart);
     return h("a", { class: "chain", href: target }, h("span", {}, dots), `${number(chainLength)} deep`);
   };
-  // Among equals, the server's order remains, which has the longest wait first.
-  const biggestFirst = roots.toSorted((a, b) => b.blocked - a.blocked);
+  // The others keep the server's order, by longest wait, so that busy locks cannot bury a hung job.
+  const [biggest] = roots.toSorted((a, b) => b.blocked - a.blocked);
+  const biggestFirst = [biggest, ...roots.filter((root) => root !== biggest)];
   return card(
     "Root blockers",
     rootCount > roots.length
       ? `${number(roots.length)} of ${number(rootCount)}: the most blocked jobs and the longest waits`
-      : "Most blocked jobs first",
+      : "The biggest first, then by longest wait",
     roots.length > 0 &&
       table(biggestFirst, blockerKey, [
         ["Root blocker", who],
