@@ -23,6 +23,8 @@ jobs:
       options: --privileged --init # the integration tests create namespaces and containers
     steps:
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # the upgrade test builds an earlier commit
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
