@@ -98,14 +98,21 @@ func TestLatin1ConnectionIsRefused(t *testing.T) {
 	_, err = latin1.Commit(h.ctx, "Bern", "mon", tokens, noop)
 	h.check(err)
 
-	_, err = db.Exec("INSERT INTO lkactor_ledger VALUES ($1, 'mon', now(), $2)", "Zürich", `["Genève"]`) // as before
-	h.check(err)
+	// Earlier versions wrote such rows. LATIN1 cannot hold the last name, so no other client uses it.
+	for _, job := range []string{"Zürich", "Köln", "Łódź"} {
+		_, err = db.Exec("INSERT INTO lkactor_ledger VALUES ($1, 'mon', now(), $2)", job, `["Genève"]`)
+		h.check(err)
+	}
 	db, utf8 := open("client_encoding=UTF8&")
-	_, err = utf8.Commit(h.ctx, "Köln", "mon", tokens, noop) // which must not be converted again
-	h.check(err)
-	_, err = db.Exec(h.documentedConversion("UPDATE lkactor_ledger SET job = convert_from"))
-	h.check(err)
-	for _, job := range []string{"Zürich", "Bern", "Köln"} {
+	for _, job := range []string{"Köln", "«café»"} { // which must not be converted again
+		_, err = utf8.Commit(h.ctx, job, "mon", tokens, noop)
+		h.check(err)
+	}
+	for range 2 {
+		_, err = db.Exec(h.documentedConversion("WITH converted"))
+		h.check(err)
+	}
+	for _, job := range []string{"Zürich", "Bern", "Köln", "«café»"} {
 		_, err = utf8.Commit(h.ctx, job, "mon", tokens, h.mustNotRun)
 		h.check(err)
 	}
