@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/leasekeeper/lkactor/lockactor/lease"
+	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/machine/machinetest"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -165,5 +166,20 @@ func TestA6_OutageTrackerIsBounded(t *testing.T) {
 	w := &n.feed.tracker
 	if len(w.outages) != maxOutages || len(w.silences["job"]) != maxSilences {
 		t.Errorf("%d outages and %d silences are retained", len(w.outages), len(w.silences["job"]))
+	}
+}
+
+func TestA6_RefusingLeaseIncludesOutages(t *testing.T) {
+	n := newNight(t)
+	held := &lease.Entry{Lock: "L", Client: new(lease.ClientInfo)}
+	n.newLeader(1, 60)
+	n.tick(2)
+	n.feed.AddRefusal(held, n.Now())
+	n.newLeader(3, 600)
+
+	resp, _ := n.feed.ListProblems(new(pb.ListProblemsRequest), n.Now(), access.Local())
+	got := resp.GetListProblems().RefusingLeases[0]
+	if got.HeldFor.AsDuration() != seconds(62) || got.RefusedAgo.AsDuration() != seconds(601) {
+		t.Errorf("got %v, want a refusal after 62 s, and 601 s ago", got)
 	}
 }

@@ -183,7 +183,7 @@ func (f *Feed) ListProblems(
 		}
 		return page.Items
 	}
-	refusing, examined := f.refusers.list(req, newFilter(user, req.GetLock(), req.GetSessionId()), now)
+	refusing, examined := f.refusers.list(req, newFilter(user, req.GetLock(), req.GetSessionId()), now, &f.tracker)
 	list := &pb.ListProblemsResponse{
 		RefusingLeases: refusing,
 		Deadlocks:      newest(&f.problems.deadlocks),

@@ -22,11 +22,10 @@ type refuser struct {
 	lease.Entry
 	refusals    uint64
 	lastRefusal lease.Instant
+	// heldFor is how long the lease had been held at its last refusal. It does not grow with time, so
+	// a long job that refused others only when it started does not look like one that hangs.
+	heldFor time.Duration
 }
-
-// heldFor returns how long the lease had been held at its last refusal. It does not grow with time,
-// so a long job that refused others only when it started does not look like one that hangs.
-func (r *refuser) heldFor() time.Duration { return time.Duration(r.lastRefusal.Sub(r.Since)) }
 
 // refusers has at most one lease per lock: only the oldest one counts as refusing, and it remains
 // the oldest until it ends. The quotas on leases therefore bound its size.
@@ -38,8 +37,8 @@ type refusers struct {
 func newRefusers() refusers {
 	const degree = 16
 	heldLonger := func(a, b *refuser) bool {
-		if a.heldFor() != b.heldFor() {
-			return a.heldFor() > b.heldFor()
+		if a.heldFor != b.heldFor {
+			return a.heldFor > b.heldFor
 		}
 		return a.Lock < b.Lock
 	}
@@ -70,6 +69,7 @@ func (f *Feed) AddRefusal(oldest *lease.Entry, now lease.Instant) {
 	}
 	r.refusals++
 	r.lastRefusal = now
+	r.heldFor = f.Between(r.Since, now)
 	rs.byHeldFor.ReplaceOrInsert(r)
 }
 
@@ -80,12 +80,12 @@ func (f *Feed) LongestRefusingHold() time.Duration {
 	if !ok {
 		return 0
 	}
-	return r.heldFor()
+	return r.heldFor
 }
 
 // list returns a page of the leases that match req and filter, and the number that it has examined.
 func (rs *refusers) list(
-	req *pb.ListProblemsRequest, filter filter, now lease.Instant,
+	req *pb.ListProblemsRequest, filter filter, now lease.Instant, outages *outageTracker,
 ) (_ []*pb.RefusingLease, examined int) {
 	page := wire.Page[*pb.RefusingLease]{MaxItems: req.GetPageSize(), MaxBytes: maxProblemListBytes}
 	visit := func(r *refuser) (more bool) {
@@ -96,8 +96,8 @@ func (rs *refusers) list(
 				Session:    wire.Session(r.Client),
 				Token:      int64(r.Token),
 				Refusals:   r.refusals,
-				HeldFor:    durationpb.New(r.heldFor()),
-				RefusedAgo: durationpb.New(time.Duration(now.Sub(r.lastRefusal))),
+				HeldFor:    durationpb.New(r.heldFor),
+				RefusedAgo: durationpb.New(outages.length(span{r.lastRefusal, now})),
 			})
 		}
 		return !page.Full() && examined < maxExaminedRefusers
