@@ -10,6 +10,8 @@ import pytest
 from harness import ROOT, TIMEOUT
 from simulation import simulated
 
+from lkactor._acquire import WaitReport
+
 POOL = """
 import sys
 from concurrent.futures import ProcessPoolExecutor
@@ -60,3 +62,19 @@ def test_waits_show_once_a_minute_and_only_on_a_terminal(sim, caplog, monkeypatc
         with pytest.raises(simulated.LockedError), client.lock("shown", timeout=10):
             pass
     assert sum(message.startswith("waiting: ") for message in caplog.messages) == shown
+
+
+@pytest.mark.parametrize("locks, shown", [(2, 2), (100, 10)])
+def test_waits_for_several_locks_do_not_flood_the_terminal(caplog, monkeypatch, locks, shown):
+    monkeypatch.setattr(WaitReport, "_shown", {})
+    for task in range(100):
+        WaitReport().waiting(f"pool-{task % locks}", "busy")
+    assert caplog.messages.count("waiting: busy") == shown
+
+
+def test_forked_worker_shows_a_wait_that_its_parent_has_shown(caplog, monkeypatch):
+    monkeypatch.setattr(WaitReport, "_shown", {})
+    WaitReport().waiting("a", "busy")
+    monkeypatch.setattr(os, "getpid", os.getppid)
+    WaitReport().waiting("a", "busy")
+    assert caplog.messages.count("waiting: busy") == 2
