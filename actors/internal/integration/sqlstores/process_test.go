@@ -39,21 +39,24 @@ func runChild(args []string) {
 		"append":      appendRows,
 		"load":        loadDays,
 		"record-late": loadDaysAndRecordLate,
+		"replica":     func(h *harness) error { return runReplica(h, args[4:]) },
 	}
 	job := jobs[args[0]]
-	i := slices.IndexFunc(allBackends, func(b backend) bool { return b.name == args[1] })
-	b := allBackends[i]
+	backends := append(allBackends, bounced)
+	i := slices.IndexFunc(backends, func(b backend) bool { return b.name == args[1] })
+	b := backends[i]
 	db, err := sql.Open(b.driver, b.dsn(args[2]))
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer db.Close()
 	h := &harness{
-		backend: b,
-		ctx:     context.Background(),
-		db:      db,
-		fence:   sqlfence.New(db, b.dialect),
-		table:   args[3],
+		backend:  b,
+		location: args[2],
+		ctx:      context.Background(),
+		db:       db,
+		fence:    sqlfence.New(db, b.dialect),
+		table:    args[3],
 	}
 	if err := job(h); err != nil {
 		log.Fatal(err)

@@ -1,0 +1,215 @@
+//go:build integration
+
+package sqlstores
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/fence"
+	"github.com/leasekeeper/lkactor/actors/fence/sqlfence"
+	"github.com/leasekeeper/lkactor/actors/testutil/sqltest"
+)
+
+func (h *harness) election(ttl time.Duration) sqlfence.Election {
+	return sqlfence.Election{Driver: h.driver, DSN: h.dsn(h.location), Dialect: h.dialect, Name: h.table, TTL: ttl}
+}
+
+func (h *harness) await(what string, done func() bool) {
+	h.Helper()
+	for !done() {
+		if h.ctx.Err() != nil {
+			h.Fatalf("timed out waiting for %s", what)
+		}
+		time.Sleep(5 * time.Millisecond)
+	}
+}
+
+// A contender calls Lead in the test's process. Its function waits for its context, and then for
+// drained.
+type contender struct {
+	terms   atomic.Int32
+	leading atomic.Bool
+	token   atomic.Int64 // of the latest term
+	stop    context.CancelFunc
+	drained chan struct{}
+	result  chan error
+
+	mu  sync.Mutex
+	log strings.Builder
+}
+
+func (c *contender) Write(line []byte) (int, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.log.Write(line)
+}
+
+func (c *contender) logged(text string) func() bool {
+	return func() bool {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		return strings.Contains(c.log.String(), text)
+	}
+}
+
+func (h *harness) contend(e sqlfence.Election, drainsAtOnce bool) *contender {
+	ctx, stop := context.WithCancel(h.ctx)
+	c := &contender{stop: stop, drained: make(chan struct{}), result: make(chan error, 1)}
+	if drainsAtOnce {
+		close(c.drained)
+	}
+	config := actors.Config{Logger: slog.New(slog.NewTextHandler(c, nil))}
+	go func() {
+		c.result <- actors.Lead(ctx, quietSystem(), config, e, func(ctx context.Context, locks *client.Client) error {
+			_ = locks.WithLock(ctx, "L", func(_ context.Context, l *client.Lease) error { c.token.Store(int64(l.Token())); return nil })
+			c.terms.Add(1)
+			c.leading.Store(true)
+			defer c.leading.Store(false)
+			<-ctx.Done()
+			<-c.drained
+			return nil
+		})
+	}()
+	return c
+}
+
+// With this TTL, only a hand-over can end a term.
+func TestLeadIsHandedOverAfterTheDrain(t *testing.T) {
+	forEach(t, allBackends, func(h *harness) {
+		first := h.contend(h.election(time.Hour), false)
+		h.await("a leader", first.leading.Load)
+		second, third := h.contend(h.election(time.Second), true), h.contend(h.election(time.Hour), true)
+		h.await("the leader's name", third.logged("leader="))
+		third.stop()
+		h.wantError(<-third.result, context.Canceled)
+
+		first.stop()
+		if time.Sleep(1300 * time.Millisecond); second.terms.Load() > 0 {
+			h.Error("a standby with a shorter TTL has taken over during the drain")
+		}
+		close(first.drained)
+		h.check(<-first.result)
+		h.await("the next leader", second.leading.Load)
+		if second.token.Load() <= first.token.Load() {
+			h.Errorf("token %d follows %d", second.token.Load(), first.token.Load())
+		}
+		second.stop()
+		<-second.result
+	})
+}
+
+func TestLeaderOutlastsARestartAndALongDrain(t *testing.T) {
+	t.Parallel()
+	h, server := withOwnServer(t, postgres, sqltest.Postgres)
+	leader := h.contend(h.election(0), false)
+	h.await("a leader", leader.leading.Load)
+	standby := h.contend(h.election(0), true)
+	leader.stop()
+	server.Halt(syscall.SIGINT)
+	h.await("a failed renewal", leader.logged("cannot renew"))
+	h.check(server.Resume())
+	time.Sleep(16 * time.Second)
+	if standby.terms.Load() > 0 || leader.logged("lost the lead")() {
+		t.Error("the leader was deposed")
+	}
+	close(leader.drained)
+	h.check(<-leader.result)
+}
+
+func TestLongTransactionInSQLiteDeposesNoLeader(t *testing.T) {
+	t.Parallel()
+	h := newHarness(t, sqlite)
+	leader := h.contend(h.election(5*time.Second), true)
+	h.await("a leader", leader.leading.Load)
+	h.check(h.guard(1, func(*sql.Tx) error { time.Sleep(6 * time.Second); return nil }))
+	leader.stop()
+	if err := <-leader.result; err != nil || leader.terms.Load() != 1 {
+		t.Errorf("got %v after %d terms", err, leader.terms.Load())
+	}
+}
+
+func TestFullPgBouncerPoolIsExplained(t *testing.T) {
+	t.Parallel()
+	h := newHarness(t, postgres)
+	bouncer, err := sqltest.PgBouncer(h.location)
+	h.check(err)
+	defer bouncer.Stop()
+	h.backend = bounced
+	h = h.connect(bouncer.Addr)
+	leader := h.contend(h.election(time.Second), true)
+	h.await("a leader", leader.leading.Load)
+	var tasks []*sql.Tx
+	for range 2 {
+		tx, err := h.db.BeginTx(h.ctx, nil)
+		h.check(err)
+		tasks = append(tasks, tx)
+	}
+	h.await("the advice", leader.logged("a pool of its own, and set server_login_retry = 1"))
+	for _, tx := range tasks {
+		h.check(tx.Rollback())
+	}
+	h.await("another term", func() bool { return leader.terms.Load() > 1 })
+}
+
+// A row whose floor has gone back may hide a leader that has not noticed the restore yet.
+func TestStandbyWaitsAfterARestore(t *testing.T) {
+	forEach(t, []backend{postgres, mariadb}, func(h *harness) {
+		h = h.newDatabase()
+		leader := h.contend(h.election(time.Hour), true)
+		h.await("a leader", leader.leading.Load)
+		standby := h.contend(h.election(time.Second), true)
+		h.await("the leader's name", standby.logged("leader="))
+		h.exec("UPDATE lkactor_leader SET floor = 1, ceiling = 2, ttl = 0")
+		time.Sleep(600 * time.Millisecond)
+		h.exec("DROP TABLE lkactor_leader")
+		if time.Sleep(900 * time.Millisecond); standby.terms.Load() > 0 {
+			h.Error("two replicas lead")
+		}
+	})
+}
+
+func TestElectionNamesTheRemedy(t *testing.T) {
+	lead := func(h *harness, e sqlfence.Election) error {
+		config := actors.Config{Logger: slog.New(slog.DiscardHandler)}
+		return actors.Lead(h.ctx, quietSystem(), config, e, func(context.Context, *client.Client) error { return nil })
+	}
+	forEach(t, serverBackends, func(h *harness) {
+		h = h.newDatabase()
+		const fenceGrant = "SELECT ON lkactor_fence"
+		h.wantAdvice(lead(h, h.newRole(h.table+"_a", fenceGrant).election(0)), "call Election.CreateSchema")
+		h.check(h.election(0).CreateSchema(h.ctx))
+		leader := h.contend(h.election(time.Hour), true)
+		h.await("a leader", leader.leading.Load)
+		for i, grants := range [][]string{{fenceGrant, "SELECT, INSERT ON lkactor_leader"}, {"ALL ON lkactor_leader"}} {
+			h.wantAdvice(lead(h, h.newRole(fmt.Sprint(h.table, "_", i), grants...).election(0)), "and grant this role")
+		}
+		leader.stop()
+		h.check(<-leader.result)
+		h.check(lead(h, h.newRole(h.table+"_b", fenceGrant, "SELECT, INSERT, UPDATE ON lkactor_leader").election(0)))
+
+		wrong := h.election(0)
+		wrong.DSN = strings.Replace(wrong.DSN, "/"+h.table, "/typo", 1)
+		if err := lead(h, wrong); err == nil || errors.Is(err, context.DeadlineExceeded) {
+			h.Errorf("a wrong database gives %v", err)
+		}
+		h.check(h.guard(1<<62, noop))
+		h.wantAdvice(lead(h, h.election(0)), "above the highest floor")
+		h.exec("DELETE FROM lkactor_fence")
+		h.check(lead(h, h.election(0)))
+	})
+	h := newHarness(t, sqlite)
+	h.wantAdvice(lead(h, sqlfence.Election{Driver: h.driver, DSN: ":memory:", Dialect: h.dialect, Name: "a"}), "put a file")
+	h.wantError(lead(h, h.election(time.Millisecond)), fence.ErrInvalid)
+}
