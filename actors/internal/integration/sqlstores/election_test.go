@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors"
@@ -212,4 +213,96 @@ func TestElectionNamesTheRemedy(t *testing.T) {
 	h := newHarness(t, sqlite)
 	h.wantAdvice(lead(h, sqlfence.Election{Driver: h.driver, DSN: ":memory:", Dialect: h.dialect, Name: "a"}), "put a file")
 	h.wantError(lead(h, h.election(time.Millisecond)), fence.ErrInvalid)
+}
+
+// holdOnce calls run in the first term that e wins, and returns the term's floor.
+func holdOnce(t testing.TB, e sqlfence.Election, run func(term context.Context, check func() error)) (floor fence.Token) {
+	t.Helper()
+	ctx, stop := context.WithTimeout(t.Context(), testTimeout)
+	defer stop()
+	err := e.Hold(ctx, 0, slog.New(slog.DiscardHandler), func(term context.Context, f fence.Token, check func() error) error {
+		defer stop()
+		floor = f
+		run(term, check)
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return floor
+}
+
+// Tokens that went only to files or S3 are missing from lkactor_fence, so the row must cover them.
+func TestFloorExceedsWhatTheRowHasReserved(t *testing.T) {
+	const reserved = 1 << 60
+	for _, column := range []string{"ceiling", "ahead"} {
+		t.Run(column, func(t *testing.T) {
+			h := newHarness(t, postgres).newDatabase()
+			idle := func(context.Context, func() error) {}
+			holdOnce(t, h.election(time.Hour), idle)
+			h.exec(fmt.Sprintf("UPDATE lkactor_leader SET %s = %d", column, reserved))
+			if floor := holdOnce(t, h.election(time.Hour), idle); floor <= reserved {
+				t.Errorf("got floor %d, want more than %d", floor, reserved)
+			}
+		})
+	}
+}
+
+func TestTakeoverYieldsToAConcurrentRenewal(t *testing.T) {
+	h := newHarness(t, postgres).newDatabase()
+	holdOnce(t, h.election(time.Hour), func(context.Context, func() error) {})
+	renewal, err := h.db.BeginTx(h.ctx, nil)
+	h.check(err)
+	defer renewal.Rollback()
+	_, err = renewal.ExecContext(h.ctx, "UPDATE lkactor_leader SET ceiling = ceiling + 1, ttl = $1", time.Hour.Microseconds())
+	h.check(err)
+
+	standby := h.contend(h.election(time.Hour), true)
+	h.await("a blocked takeover", func() bool {
+		return h.query("SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'") != "0"
+	})
+	h.check(renewal.Commit())
+	h.await("the takeover's outcome", func() bool { return standby.logged("leader=")() || standby.leading.Load() })
+	if standby.leading.Load() {
+		t.Error("the standby has taken over a row that changed after it was read")
+	}
+	standby.stop()
+	<-standby.result
+}
+
+// To the database, the next renewal looks like a delayed request that the hand-over has overtaken.
+func TestRenewalDoesNotUndoAHandOver(t *testing.T) {
+	h := newHarness(t, postgres).newDatabase()
+	holdOnce(t, h.election(3*time.Second), func(term context.Context, _ func() error) {
+		h.exec("UPDATE lkactor_leader SET ttl = 0")
+		undone := func() bool { return h.query("SELECT ttl FROM lkactor_leader") != "0" }
+		h.await("a renewal", func() bool { return term.Err() != nil || undone() })
+		if undone() {
+			t.Error("a renewal has undone the hand-over")
+		}
+	})
+}
+
+// The timer is due at the same instant as the check, and either may run first, so the test repeats.
+func TestTermEndsWithoutWaitingForItsTimer(t *testing.T) {
+	const ttl = 5 * time.Second
+	h := newHarness(t, sqlite)
+	for range 10 {
+		synctest.Test(t, func(t *testing.T) {
+			votes, err := sql.Open(h.driver, h.location+"-leader")
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer votes.Close()
+			holdOnce(t, h.election(ttl), func(_ context.Context, check func() error) {
+				if _, err := votes.Exec("DROP TABLE lkactor_leader"); err != nil { // so that renewals fail
+					t.Fatal(err)
+				}
+				time.Sleep(ttl * 4 / 5)
+				if check() == nil {
+					t.Error("the term has outlasted four fifths of its TTL")
+				}
+			})
+		})
+	}
 }
