@@ -93,6 +93,7 @@ func TestLeadIsHandedOverAfterTheDrain(t *testing.T) {
 		h.await("a leader", first.leading.Load)
 		second, third := h.contend(h.election(time.Second), true), h.contend(h.election(time.Hour), true)
 		h.await("the leader's name", third.logged("leader="))
+		h.await("the leader's name", second.logged("leader="))
 		third.stop()
 		h.wantError(<-third.result, context.Canceled)
 
@@ -105,6 +106,9 @@ func TestLeadIsHandedOverAfterTheDrain(t *testing.T) {
 		h.await("the next leader", second.leading.Load)
 		if second.token.Load() <= first.token.Load() {
 			h.Errorf("token %d follows %d", second.token.Load(), first.token.Load())
+		}
+		if gap := second.token.Load() - first.token.Load(); gap > time.Hour.Microseconds()/2 {
+			h.Errorf("the tokens have run %d ahead, so a restore could repeat them", gap)
 		}
 		second.stop()
 		<-second.result
@@ -304,5 +308,48 @@ func TestTermEndsWithoutWaitingForItsTimer(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// lib/pq does not return from a silent connection when its context is done.
+func TestSilentConnectionIsReplaced(t *testing.T) {
+	t.Parallel()
+	h := newHarness(t, postgresPQ)
+	l := h.newLink()
+	e := h.election(5 * time.Second)
+	e.DSN = h.dsn(l.listener.Addr().String())
+	leader := h.contend(e, true)
+	h.await("a leader", leader.leading.Load)
+	standby := h.contend(e, true)
+	h.await("the leader's name", standby.logged("leader="))
+	l.silent.Store(true)
+	h.await("a failed renewal", leader.logged("cannot renew"))
+	standby.stop()
+	h.wantError(<-standby.result, context.Canceled)
+}
+
+func TestElectionReachesTheSecondHost(t *testing.T) {
+	t.Parallel()
+	h := newHarness(t, postgres)
+	dead := h.newLink()
+	dead.silent.Store(true)
+	e := h.election(2 * time.Second)
+	e.DSN = h.dsn(dead.listener.Addr().String()+","+h.location) + "&connect_timeout=1"
+	h.await("a leader", h.contend(e, true).leading.Load)
+}
+
+// After a restore, the row of a lost term can hide a successor that still leads.
+func TestLostTermIsNotHandedOver(t *testing.T) {
+	t.Parallel()
+	h := newHarness(t, postgres).newDatabase()
+	leader := h.contend(h.election(5*time.Second), false)
+	h.await("a leader", leader.leading.Load)
+	h.exec("UPDATE lkactor_leader SET floor = floor + 1")
+	h.await("the loss", leader.logged("lost the lead"))
+	h.exec("UPDATE lkactor_leader SET floor = floor - 1, ttl = 3600000000")
+	close(leader.drained)
+	h.await("a standby", leader.logged("standing by"))
+	if leader.terms.Load() != 1 || h.query("SELECT ttl FROM lkactor_leader") == "0" {
+		t.Error("the lost term was handed over")
 	}
 }
