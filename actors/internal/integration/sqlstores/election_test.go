@@ -37,6 +37,12 @@ func (h *harness) await(what string, done func() bool) {
 	}
 }
 
+// deleteHugeTokens removes what tests of the largest token have left in a shared database, because
+// an election refuses to start above that.
+func (h *harness) deleteHugeTokens() {
+	h.exec(fmt.Sprint("DELETE FROM lkactor_fence WHERE token > ", int64(1)<<60))
+}
+
 // A contender calls Lead in the test's process. Its function waits for its context, and then for
 // drained.
 type contender struct {
@@ -66,6 +72,7 @@ func (c *contender) logged(text string) func() bool {
 }
 
 func (h *harness) contend(e sqlfence.Election, drainsAtOnce bool) *contender {
+	h.deleteHugeTokens()
 	ctx, stop := context.WithCancel(h.ctx)
 	c := &contender{stop: stop, drained: make(chan struct{}), result: make(chan error, 1)}
 	if drainsAtOnce {

@@ -169,6 +169,7 @@ type fleet struct {
 
 func (h *harness) newFleet(mode string) *fleet {
 	f := &fleet{harness: h, mode: mode, dir: h.TempDir()}
+	h.deleteHugeTokens()
 	// An earlier server has left tokens that are far ahead of the clock.
 	h.check(h.guard(client.Token(time.Now().Add(24*time.Hour).UnixMicro()), noop))
 	f.start()
