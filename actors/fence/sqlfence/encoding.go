@@ -31,6 +31,10 @@ func isBeyondASCII(text string) bool {
 // checkTexts refuses a connection that would change one of texts. It asks the database only for text
 // beyond ASCII, and only until one connection has passed. It must not be called in a transaction.
 func (f *Fence) checkTexts(ctx context.Context, texts ...string) error {
+	return f.checkTextsIn(ctx, f.db, texts)
+}
+
+func (f *Fence) checkTextsIn(ctx context.Context, q querier, texts []string) error {
 	if f.dialect == SQLite || f.keepsText.Load() || !slices.ContainsFunc(texts, isBeyondASCII) {
 		return nil
 	}
@@ -40,7 +44,7 @@ func (f *Fence) checkTexts(ctx context.Context, texts ...string) error {
 	}
 	var intact bool
 	var charset string
-	if err := f.db.QueryRowContext(ctx, query).Scan(&intact, &charset); err != nil {
+	if err := q.QueryRowContext(ctx, query).Scan(&intact, &charset); err != nil {
 		return f.wrapError(ctx, "read the character set", err)
 	}
 	if !intact {

@@ -127,9 +127,9 @@ func (f *Fence) queryRow(ctx context.Context, q querier, query string, args ...a
 }
 
 // queryTexts runs one of the package's queries that has one column.
-func (f *Fence) queryTexts(ctx context.Context, query string, args ...any) (texts []string, _ error) {
+func (f *Fence) queryTexts(ctx context.Context, db database, query string, args ...any) (texts []string, _ error) {
 	s := f.dialect.forQuery(query, args)
-	rows, err := f.db.QueryContext(ctx, s.query, s.args...)
+	rows, err := db.QueryContext(ctx, s.query, s.args...)
 	if err != nil {
 		return nil, err
 	}
@@ -142,4 +142,13 @@ func (f *Fence) queryTexts(ctx context.Context, query string, args ...any) (text
 		texts = append(texts, text)
 	}
 	return texts, rows.Err()
+}
+
+// withList ends a query that has one parameter with a list of further ones, which must not be empty.
+func withList(query, first string, list []string) (_ string, args []any) {
+	args = append(make([]any, 0, 1+len(list)), first)
+	for _, item := range list {
+		args = append(args, item)
+	}
+	return query + `(?` + strings.Repeat(", ?", len(list)-1) + `)`, args
 }
