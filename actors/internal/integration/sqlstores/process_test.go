@@ -39,6 +39,7 @@ func runChild(args []string) {
 		"append":      appendRows,
 		"load":        loadDays,
 		"record-late": loadDaysAndRecordLate,
+		"service":     func(h *harness) error { return runService(h, args[4]) },
 		"replica":     func(h *harness) error { return runReplica(h, args[4:]) },
 	}
 	job := jobs[args[0]]
