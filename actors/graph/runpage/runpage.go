@@ -17,7 +17,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leasekeeper/lkactor/actors/fence"
 	"github.com/leasekeeper/lkactor/actors/graph"
 )
 
@@ -65,7 +64,7 @@ func New(runs *graph.Runs) http.Handler {
 		switch err := v.read(ctx, runs, r.URL.Query()); {
 		case r.Context().Err() != nil:
 			return
-		case errors.Is(err, graph.ErrUnknownRun), errors.Is(err, fence.ErrInvalid):
+		case errors.Is(err, graph.ErrUnknownRun):
 			status, v.Problem = http.StatusNotFound, "No run with this ID was submitted."
 		case err != nil: // whose text could show the database's address or user
 			slog.ErrorContext(ctx, "the runs cannot be read", "graph", runs.Name(), "error", err)
@@ -104,6 +103,11 @@ func (v *view) read(ctx context.Context, runs *graph.Runs, query url.Values) err
 	if id := query.Get("run"); id != "" {
 		info, err := runs.Status(ctx, id)
 		v.Run = &info
+		if err != nil || info.State != graph.RunWanted {
+			return err
+		}
+		failed, err := runs.List(ctx, graph.Query{State: graph.RunFailed, Limit: alertRuns})
+		v.Failed = slices.DeleteFunc(failed, func(r graph.RunInfo) bool { return !r.HoldsUp || r.Backfill && !info.Backfill })
 		return err
 	}
 	if state := graph.State(query.Get("state")); slices.Contains(states, state) {

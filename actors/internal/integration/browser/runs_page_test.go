@@ -68,7 +68,7 @@ func TestRunsPageLeadsToTheReason(t *testing.T) {
 		days = append(days, time.Date(2026, 12, 14+i, 0, 0, 0, 0, time.UTC).Format(time.DateOnly))
 	}
 	p := openConsole(t, serveRuns(t, days, "2027-01-06", []string{"berlin", "paris"}), "")
-	p.wantText(".alert", "2027-01-06: a task has failed", "orders/paris", "timed out", "due again")
+	p.wantText(".alert", "2027-01-06: a task has failed", "orders/paris", "timed out", "due again", "Later runs wait")
 	p.wantCount("th a", 20)
 	p.wantCount("script", 0)
 	const want = "wanted failed done,  failed done,  done done,  blocked done"
@@ -77,6 +77,10 @@ func TestRunsPageLeadsToTheReason(t *testing.T) {
 	}
 	p.audit("runs")
 
+	p.click("th a", "2027-01-07")
+	p.awaitText("h1", "wanted")
+	p.wantText(".alert", "2027-01-06")
+	p.click("nav a", "All")
 	p.click("a", "Older runs")
 	p.awaitText("th a", "2026-12-18")
 	p.wantCount("th a", 5)
