@@ -130,9 +130,9 @@ func TestReadDoesNotWaitForMoreLines(t *testing.T) {
 		text  string
 	}{{1, 1, "[1]"}, {2, 3, "[3]"}, {1, 5, "[4]"}} {
 		n, err := d.Read(ops)
-		asWanted := n == want.n && input.calls == want.calls && d.Text() == want.text
+		asWanted := n == want.n && input.calls == want.calls && d.text == want.text
 		if err != nil || !asWanted {
-			t.Errorf("Read = %d, %v after %d chunks, ending with %s; want %+v", n, err, input.calls, d.Text(), want)
+			t.Errorf("Read = %d, %v after %d chunks, ending with %s; want %+v", n, err, input.calls, d.text, want)
 		}
 	}
 	if _, err := d.Read(ops); err != io.EOF {

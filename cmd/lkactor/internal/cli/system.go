@@ -1,0 +1,27 @@
+package cli
+
+import (
+	"log/slog"
+
+	"github.com/asynkron/protoactor-go/actor"
+	cmap "github.com/orcaman/concurrent-map"
+)
+
+// Proto.Actor's registry has 1,024 buckets of 32 maps each, for programs that spawn concurrently. Here,
+// only the sequencer spawns many actors, and one map spares it several cache misses for each.
+func init() { cmap.SHARD_COUNT = 1 }
+
+// NewActorSystem returns an actor system that writes no log of its own.
+func NewActorSystem() *actor.ActorSystem {
+	system := actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger {
+		return slog.New(slog.DiscardHandler)
+	}))
+	registry := system.ProcessRegistry.LocalPIDs
+	for _, bucket := range registry.LocalPIDs[1:] {
+		if !bucket.IsEmpty() { // it has one of the system's own processes
+			registry.LocalPIDs[0].MSet(bucket.Items())
+		}
+	}
+	registry.LocalPIDs = registry.LocalPIDs[:1]
+	return system
+}

@@ -1,0 +1,32 @@
+package replay
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/leasekeeper/lkactor/sequencer"
+	"github.com/leasekeeper/lkactor/sequencer/oplog"
+)
+
+type countingWriter struct {
+	strings.Builder
+	writes int
+}
+
+func (w *countingWriter) Write(text []byte) (int, error) {
+	w.writes++
+	return w.Builder.Write(text)
+}
+
+func TestPairsAreWrittenInBatches(t *testing.T) {
+	log := strings.Repeat(`["read",0,"L","k"]`+"\n"+`["acquire",0,"a","L",1.5]`+"\n", 2000)
+	var out countingWriter
+	pairs := &pairWriter{decoder: oplog.NewDecoder(strings.NewReader(log), "log", oplog.Lines), out: &out}
+	if err := sequencer.Replay(t.Context(), nil, pairs.read, pairs.Write); err != nil {
+		t.Fatal(err)
+	}
+	lines := strings.SplitAfter(out.String(), "\n")
+	if !strings.Contains(lines[1], "is not an integer") || out.String() != strings.Repeat(lines[0]+lines[1], 2000) || out.writes > 20 {
+		t.Errorf("got %d lines in %d writes, beginning with %q", len(lines), out.writes, lines[:2])
+	}
+}
