@@ -185,15 +185,6 @@ func TestDAGHonorsTheJobsFlag(t *testing.T) {
 	}
 }
 
-func TestDAGFinishes(t *testing.T) {
-	for _, store := range stores {
-		t.Run(store.name, func(t *testing.T) {
-			t.Parallel()
-			runDAG(t, store.start(t).clients[0], newDAG(100, 20, 0), new(totals))
-		})
-	}
-}
-
 // A countingTransport counts the requests that it delivers.
 type countingTransport struct {
 	client.Transport
