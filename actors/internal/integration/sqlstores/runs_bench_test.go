@@ -6,6 +6,7 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"runtime"
@@ -13,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/graph"
 	"github.com/leasekeeper/lkactor/actors/graph/runpage"
 )
@@ -119,4 +122,29 @@ func BenchmarkPage(b *testing.B) {
 			})
 		})
 	}
+}
+
+// BenchmarkFanOut serves runs with one fan-out. An op is a part.
+func BenchmarkFanOut(b *testing.B) {
+	for _, parts := range []int{200, 20_000} {
+		b.Run(fmt.Sprint("parts=", parts), func(b *testing.B) {
+			forEachService(b, func(b *testing.B, h *harness, rs *graph.Runs) {
+				ended := h.serve(rs, h.fanOut(h.ledger(), numbered(parts)...), 0)
+				for id := 0; b.Loop(); id++ {
+					h.complete(rs, ended, fmt.Sprint(id))
+				}
+				b.ReportMetric(float64(b.Elapsed())/float64(b.N*parts), "ns/op")
+			})
+		})
+	}
+}
+
+// BenchmarkLead wins an election that is free, starts an engine, and hands the lead on.
+func BenchmarkLead(b *testing.B) {
+	forEachService(b, func(b *testing.B, h *harness, _ *graph.Runs) {
+		system, config := quietSystem(), actors.Config{Logger: slog.New(slog.DiscardHandler)}
+		for b.Loop() {
+			h.check(actors.Lead(h.ctx, system, config, h.election(0), func(context.Context, *client.Client) error { return nil }))
+		}
+	})
 }
