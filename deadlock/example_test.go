@@ -25,8 +25,8 @@ func Example() {
 	younger := &lease.ClientInfo{Name: "younger", Age: 2, Index: 1}
 	contend := func(lock string, holder, waiter *lease.ClientInfo) []lease.Event {
 		return []lease.Event{
-			{Type: lease.EventGranted, Entry: lease.Entry{Lock: lock, Client: holder, Token: 1}},
-			{Type: lease.EventQueued, Entry: lease.Entry{Lock: lock, Client: waiter}},
+			{Type: lease.EventGranted, Lock: lock, Client: holder, Token: 1},
+			{Type: lease.EventQueued, Lock: lock, Client: waiter},
 		}
 	}
 	for _, request := range []any{

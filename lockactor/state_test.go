@@ -166,7 +166,7 @@ func TestReusedResponseKeepsNothingOfThePreviousCommand(t *testing.T) {
 		return r
 	}
 	used := &Response{
-		Result:  Result{Joined: true, Withdrawn: true, Lease: testEntry("c", 9, lease.Options{})},
+		Joined: true, Withdrawn: true, Lease: testEntry("c", 9, lease.Options{}),
 		Events:  []lease.Event{{Waited: 5, FromQueue: true}},
 		Summary: Summary{TurnNumber: 3},
 	}

@@ -300,8 +300,7 @@ func TestUsageMatchesRestoredState(t *testing.T) {
 				"- delete " + store,
 			}
 			h.call("as %d %s", session%2, requests[random.IntN(len(requests))])
-			time.Sleep(200 * time.Millisecond)
-			synctest.Wait()
+			synctest.Sleep(200 * time.Millisecond)
 
 			restored := h.copyOfState()
 			synctest.Wait()

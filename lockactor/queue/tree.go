@@ -36,7 +36,7 @@ func (s span[T]) join(next span[T]) span[T] {
 }
 
 func newLeaf[T any](e *Element[T]) *tree[T] {
-	return &tree[T]{span: span[T]{last: e, len: 1, lowestLimit: e.limit}, bit: -1}
+	return &tree[T]{last: e, len: 1, lowestLimit: e.limit, bit: -1}
 }
 
 // side returns the index of the child to which e belongs.

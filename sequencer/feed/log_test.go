@@ -14,7 +14,7 @@ import (
 func TestA4_OldEventsAreOutOfRange(t *testing.T) {
 	f := New(0)
 	for revision := range lease.Token(retainedEvents + 10) {
-		f.Add(&lease.Event{Entry: lease.Entry{Token: revision + 1}}, nil)
+		f.Add(&lease.Event{Token: revision + 1}, nil)
 	}
 	outdated := f.NewCursor(&pb.ListEventsRequest{AfterRevision: new(uint64(9))}, access.Local())
 	resp, _ := outdated.Next()
@@ -43,12 +43,12 @@ func TestRetainedEventsAreBoundedInBytes(t *testing.T) {
 	var log eventLog
 	name := strings.Repeat("L", request.MaxNameBytes)
 	for token := range lease.Token(2 * retainedEvents) {
-		log.append(&loggedEvent{Event: lease.Event{Entry: lease.Entry{Lock: name, Token: token + 1}}})
+		log.append(&loggedEvent{Lock: name, Token: token + 1})
 	}
 	if log.len != retainedEvents {
 		t.Errorf("got %d events right after a burst, want %d", log.len, retainedEvents)
 	}
-	log.append(&loggedEvent{Event: lease.Event{At: lease.Instant(minEventAge), Entry: lease.Entry{Lock: name}}})
+	log.append(&loggedEvent{At: lease.Instant(minEventAge), Lock: name})
 	oldest := log.compacted() + 1
 	if log.len != retainedEventBytes/request.MaxNameBytes || uint64(log.at(oldest).Token) != oldest {
 		t.Errorf("got %d events, of which revision %d has token %d", log.len, oldest, log.at(oldest).Token)

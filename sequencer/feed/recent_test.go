@@ -190,9 +190,9 @@ func TestA6_TimelineCountsValuesAndSuccessors(t *testing.T) {
 	client := &lease.ClientInfo{Name: "old"}
 	successor := &lease.ClientInfo{Name: strings.Repeat("n", 1000)}
 	f.Add(&lease.Event{
-		Type:   lease.EventWithdrawn,
-		Cause:  lease.CauseReplaced,
-		Entry:  lease.Entry{Lock: "L", Client: client, Options: lease.Options{Latest: 6, Once: "monday"}},
+		Type:  lease.EventWithdrawn,
+		Cause: lease.CauseReplaced,
+		Lock:  "L", Client: client, Latest: 6, Once: "monday",
 		Detail: &lease.EventDetail{Successor: &lease.Successor{Latest: 7, Client: successor}},
 	}, nil)
 	if got := f.Timeline("L", 0)[0]; got.Latest != 6 || got.Once != "monday" || got.Successor.GetLatest() != 7 {

@@ -9,8 +9,8 @@ import (
 )
 
 func TestAppendResult(t *testing.T) {
-	reader := lease.Entry{Lock: "L1", Client: &lease.ClientInfo{Name: "r"}, Token: 1, Deadline: 50}
-	reader.Mode = lease.Shared
+	reader := lease.Entry{Lock: "L1", Client: &lease.ClientInfo{Name: "r"}, Token: 1, Deadline: 50,
+		Mode: lease.Shared}
 	writer := lease.Entry{Lock: "L2", Client: &lease.ClientInfo{Name: "w"}}
 	for want, result := range map[string]plain.Result{
 		`["granted",1,-30]`:                 {Outcome: plain.Granted, Token: 1, ExpiresAt: -30},

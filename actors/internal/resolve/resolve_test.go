@@ -208,8 +208,7 @@ func TestLosingConnectionIsClosed(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.answer(0, "4.0.0.1", "1.0.0.2")
 		w.wantDial(t, time.Minute, "1.0.0.2:7 in 250ms")
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		if w.open != 1 {
 			t.Errorf("%d connections are open", w.open)
 		}

@@ -3,7 +3,6 @@
 package harness
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -145,8 +144,8 @@ func (p *Process) Usage() (u Usage, err error) {
 
 	// The times are the 12th and 13th fields after the program's name, in ticks of 10 ms.
 	const tick = 10 * time.Millisecond
-	nameEnd := bytes.LastIndexByte(stat, ')')
-	fields := strings.Fields(string(stat[nameEnd+1:]))
+	_, afterName, _ := strings.CutLast(string(stat), ")")
+	fields := strings.Fields(afterName)
 	var user, kernel time.Duration
 	_, err = fmt.Sscan(fields[11]+" "+fields[12], &user, &kernel)
 	if err != nil {

@@ -82,8 +82,7 @@ func TestN2_FollowerSharesBatchesPerUser(t *testing.T) {
 				}
 			}
 		}
-		time.Sleep(sequencer.KeepAliveHold)
-		synctest.Wait()
+		synctest.Sleep(sequencer.KeepAliveHold)
 		slices.Sort(h.shared)
 		if want := []string{"etl×128", "etl×2", "web×1", "web×2"}; !slices.Equal(h.shared, want) {
 			t.Errorf("got batches %v, want %v", h.shared, want)
@@ -239,8 +238,7 @@ func TestStalledLeaderDelaysUrgentCallsByOneHoldAtMost(t *testing.T) {
 		time.Sleep(sequencer.KeepAliveHold)
 		h.wantShared(t, "etl×2")
 
-		time.Sleep(h.latency)
-		synctest.Wait()
+		synctest.Sleep(h.latency)
 		h.send("etl", "after the stall")
 		h.wantShared(t, "etl×1")
 		time.Sleep(h.latency)
@@ -262,8 +260,7 @@ func TestUrgentCallsShareABatchWhileTheLeaderIsBehind(t *testing.T) {
 		h.add([]*sequencer.Call{probe}, 2048)
 		h.send("web", "x")
 
-		time.Sleep(h.latency)
-		synctest.Wait()
+		synctest.Sleep(h.latency)
 		want := append(slices.Repeat([]string{"etl×1"}, maxUnansweredBatches), "web×1", "etl×10")
 		if !slices.Equal(h.shared, want) {
 			t.Errorf("got batches %v, want %v", h.shared, want)

@@ -531,8 +531,7 @@ func TestLateResponsesUseNoBuffer(t *testing.T) {
 		h.submit(readRequest())
 		late := h.receive(1)
 		h.setLeader(leader) // in a later term
-		time.Sleep(abortDelay)
-		synctest.Wait()
+		synctest.Sleep(abortDelay)
 		answer(strings.Repeat("v", maxBufferedBytes), late...)
 
 		sent := h.submit(readRequest())

@@ -206,7 +206,7 @@ type sentCall struct {
 func newCalls(user *access.User, requests ...*pb.Request) []*sentCall {
 	var calls []*sentCall
 	for _, req := range requests {
-		c := &sentCall{Call: sequencer.Call{User: user, Request: req}}
+		c := &sentCall{User: user, Request: req}
 		c.Parked = func() { c.parks.Add(1) }
 		c.Reply = func(resp *pb.Response) {
 			c.response.Store(resp)

@@ -29,7 +29,7 @@ func TestClockSkewExcludesNetworkDelay(t *testing.T) {
 
 func TestLagIsMeasuredAgainstTheLeader(t *testing.T) {
 	reached := func(id, index uint64) probeResult {
-		report := &join.Report{Health: join.Health{Committed: index, Applied: index}}
+		report := &join.Report{Committed: index, Applied: index}
 		return probeResult{member: member.Member{ID: id}, report: report}
 	}
 	// The members respond at different times, so a follower can seem to be ahead.

@@ -109,8 +109,7 @@ func newHarness(t *testing.T) *harness {
 func newLeader(t *testing.T) (*harness, *View) {
 	h := newHarness(t)
 	h.locked(func() { h.followers = []uint64{b.ID, c.ID} })
-	time.Sleep(2 * timeout)
-	synctest.Wait()
+	synctest.Sleep(2 * timeout)
 	if h.View().Leader.ID != self.ID {
 		t.Fatalf("the view is %+v, want this member to lead", h.View())
 	}

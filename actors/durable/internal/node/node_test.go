@@ -110,8 +110,7 @@ func startAlone(t *testing.T, o store.Options) (n *Node, m *testMachine, stop fu
 func TestIdleSingleServerNeverWakes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, m, _ := startAlone(t, store.Options{})
-		time.Sleep(time.Hour)
-		synctest.Wait()
+		synctest.Sleep(time.Hour)
 		if m.pings != 0 {
 			t.Errorf("the loop has ticked %d times", m.pings)
 		}
@@ -151,8 +150,7 @@ func TestNothingFollowsAProposalThatStopHasAbandoned(t *testing.T) {
 		if err := n.Propose(term, []byte("second")); err != ErrNotLeader {
 			t.Errorf("second Propose = %v, want ErrNotLeader", err)
 		}
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		if slices.Contains(m.applied, "second") {
 			t.Errorf("applied %q", m.applied)
 		}

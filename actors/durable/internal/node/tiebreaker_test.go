@@ -33,8 +33,7 @@ func TestLowerIDGivesWayForOneRound(t *testing.T) {
 
 			// The rival has failed.
 			h.locked(func() { h.followers = []uint64{c.ID} })
-			time.Sleep(2 * timeout)
-			synctest.Wait()
+			synctest.Sleep(2 * timeout)
 			if h.View().Leader.ID != self.ID {
 				t.Errorf("%s: this member has not won the next round", test.name)
 			}

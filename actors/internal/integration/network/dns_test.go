@@ -52,7 +52,7 @@ func (h *host) serveDNS(z *zone) {
 
 func answer(query dnsmessage.Message, z *zone) *dnsmessage.Message {
 	response := &dnsmessage.Message{
-		Header:    dnsmessage.Header{ID: query.ID, Response: true, Authoritative: true, RecursionAvailable: true},
+		ID: query.ID, Response: true, Authoritative: true, RecursionAvailable: true,
 		Questions: query.Questions,
 	}
 	question := query.Questions[0]

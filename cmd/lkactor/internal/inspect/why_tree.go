@@ -50,12 +50,13 @@ type waitTree struct {
 
 func newWaitTree(cmd *cobra.Command, c *client.Client, all bool) *waitTree {
 	return &waitTree{
-		waitGraph: waitGraph{client: c, chains: make(map[string]*pb.GetWaitChainResponse)},
-		cmd:       cmd,
-		all:       all,
-		locks:     make(map[string]cli.APIJSON),
-		expanded:  make(map[string]bool),
-		listed:    make(map[string]bool),
+		client:   c,
+		chains:   make(map[string]*pb.GetWaitChainResponse),
+		cmd:      cmd,
+		all:      all,
+		locks:    make(map[string]cli.APIJSON),
+		expanded: make(map[string]bool),
+		listed:   make(map[string]bool),
 	}
 }
 

@@ -65,7 +65,7 @@ func readAuthority(base string) (*authority, error) {
 	for block, rest := pem.Decode(bundle); block != nil; block, rest = pem.Decode(rest) {
 		signer, err := tls.X509KeyPair(pem.EncodeToMemory(block), key)
 		if err == nil {
-			return &authority{keyPair: keyPair{cert: bundle, key: key}, signer: signer}, nil
+			return &authority{cert: bundle, key: key, signer: signer}, nil
 		}
 	}
 	return nil, fmt.Errorf("%s.key is not the key of a certificate in %[1]s.pem; restore both from a copy", base)

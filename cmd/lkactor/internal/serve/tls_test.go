@@ -138,8 +138,7 @@ func TestReloadMetrics(t *testing.T) {
 
 		expect := func(series string, want int64) {
 			t.Helper()
-			time.Sleep(5 * reloadInterval / 2)
-			synctest.Wait()
+			synctest.Sleep(5 * reloadInterval / 2)
 			response := httptest.NewRecorder()
 			handler.ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/metrics", nil))
 			line := regexp.MustCompile(regexp.QuoteMeta(series) + `.* (\S+)\n`)

@@ -35,14 +35,14 @@ func (c *Chart) WriteHTML(w io.Writer) error {
 		return err
 	}
 
-	var d3 string
+	var d3 strings.Builder
 	for _, name := range d3Modules {
-		d3 += asset("vendor/d3-"+name+".min.js") + "\n"
+		d3.WriteString(asset("vendor/d3-"+name+".min.js") + "\n")
 	}
 	script := asset("timeline.js")
 	style := asset("colors.css") + asset("chart.css") + asset("page.css")
 	policy := fmt.Sprintf("default-src 'none'; base-uri 'none'; script-src %s %s; style-src %s",
-		hashSource(d3), hashSource(script), hashSource(style))
+		hashSource(d3.String()), hashSource(script), hashSource(style))
 
 	_, err = strings.NewReplacer(
 		"{{policy}}", policy,
@@ -50,7 +50,7 @@ func (c *Chart) WriteHTML(w io.Writer) error {
 		"{{license}}", asset("vendor/LICENSE"),
 		"{{style}}", style,
 		"{{data}}", string(data),
-		"{{d3}}", d3,
+		"{{d3}}", d3.String(),
 		"{{script}}", script,
 	).WriteString(w, asset("index.html"))
 	return err

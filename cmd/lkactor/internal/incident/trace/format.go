@@ -18,14 +18,15 @@ import (
 const maxValue = 400
 
 func describeSession(c *lease.ClientInfo) string {
-	text := fmt.Sprintf("session %s opened", escape.Quoted(c.Name))
+	var text strings.Builder
+	fmt.Fprintf(&text, "session %s opened", escape.Quoted(c.Name))
 	if c.User != "" {
-		text += " by user " + escape.Quoted(c.User)
+		text.WriteString(" by user " + escape.Quoted(c.User))
 	}
 	for _, key := range slices.Sorted(maps.Keys(c.Metadata)) {
-		text += fmt.Sprintf(", %s=%s", escape.Terminal(key), escape.Terminal(c.Metadata[key]))
+		fmt.Fprintf(&text, ", %s=%s", escape.Terminal(key), escape.Terminal(c.Metadata[key]))
 	}
-	return text
+	return text.String()
 }
 
 // describeOptions returns the slot or mode, and the arguments of --latest and --once in
