@@ -96,17 +96,17 @@ func TestSourcesNameExistingDocuments(t *testing.T) {
 	}
 }
 
-func TestReadmeQuotesTheScheduler(t *testing.T) {
-	_, code, found := strings.Cut(read(t, "README.md"), "```go\n")
-	code, _, _ = strings.Cut(code, "```")
-	// In the example, the code is inside a function.
-	indented := ""
-	for line := range strings.Lines(code) {
-		indented += "\t" + line
+func TestReadmeIsShortAndShowsAnActor(t *testing.T) {
+	text := read(t, "README.md")
+	if words := len(strings.Fields(text)); words >= 900 || !strings.Contains(text, "ctx.Spawn(job.Props(") {
+		t.Errorf("the README has %d words, or no actor that spawns jobs", words)
 	}
-	const example = "docs/examples/graph/warehouse.go"
-	if !found || !strings.Contains(read(t, example), indented) {
-		t.Errorf("the README's Go code is not in %s", example)
+	const example = "docs/examples/first/main.go"
+	withoutTabs := strings.NewReplacer("\t", "").Replace
+	for _, block := range strings.Split(text, "```go\n")[1:] {
+		if code, _, _ := strings.Cut(block, "```"); !strings.Contains(withoutTabs(read(t, example)), withoutTabs(code)) {
+			t.Errorf("%s lacks this code of the README:\n%s", example, code)
+		}
 	}
 }
 
