@@ -1,13 +1,11 @@
 package client
 
 import (
-	"bufio"
 	"context"
-	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -27,28 +25,18 @@ const ms = time.Millisecond
 // dialAtDistance connects to a member that answers every RPC with a minimal message, after the given
 // time. The caller must be in a bubble.
 func dialAtDistance(t *testing.T, distance time.Duration) *Client {
-	serve := func(conn net.Conn) {
-		requests := bufio.NewReader(conn)
-		for {
-			req, err := http.ReadRequest(requests)
-			if err != nil {
-				return
-			}
-			io.Copy(io.Discard, req.Body)
-			time.Sleep(distance)
-			var body []byte
-			if strings.HasSuffix(req.URL.Path, "/OpenSession") {
-				time.Sleep(100 * ms) // load is not distance
-				body, _ = proto.Marshal(&pb.OpenSessionResponse{SessionId: uuid.NewString()})
-			}
-			fmt.Fprintf(conn, "HTTP/1.1 200 OK\r\nContent-Type: application/proto\r\nContent-Length: %d\r\n\r\n%s",
-				len(body), body)
+	member := httptest.NewTestServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		time.Sleep(distance)
+		w.Header().Set("Content-Type", "application/proto")
+		if strings.HasSuffix(r.URL.Path, "/OpenSession") {
+			time.Sleep(100 * ms) // load is not distance
+			body, _ := proto.Marshal(&pb.OpenSessionResponse{SessionId: uuid.NewString()})
+			_, _ = w.Write(body)
 		}
-	}
-	resolver := &resolve.Dialer{DialIP: func(context.Context, string) (net.Conn, error) {
-		near, far := net.Pipe()
-		go serve(far)
-		return near, nil
+	}))
+	dial := member.Client().Transport.(*http.Transport).DialContext
+	resolver := &resolve.Dialer{DialIP: func(ctx context.Context, address string) (net.Conn, error) {
+		return dial(ctx, "tcp", address)
 	}}
 	cfg := transport.Config{Endpoints: []string{"127.0.0.1:1"}}
 	dialed, err := transport.Dialer{Resolver: resolver}.Dial(t.Context(), cfg)

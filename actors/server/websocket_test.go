@@ -95,9 +95,8 @@ func dialSession(t *testing.T, address string, config *tls.Config) (c *client.Cl
 
 func TestBusyClientUsesAWebSocketUntilItIsClosed(t *testing.T) {
 	t.Parallel()
-	certificates := httptest.NewUnstartedServer(nil)
+	certificates := httptest.NewTestServer(t, nil)
 	certificates.StartTLS()
-	defer certificates.Close()
 	trust := &tls.Config{RootCAs: certificates.Client().Transport.(*http.Transport).TLSClientConfig.RootCAs}
 	secure := &tls.Config{Certificates: certificates.TLS.Certificates, NextProtos: []string{"h2", "http/1.1"}}
 	for _, config := range []*tls.Config{nil, trust} {

@@ -30,11 +30,10 @@ func resetStreams(_ *http.Server, conn *tls.Conn, _ http.Handler) {
 }
 
 func TestResetByAProxyIsAnUnknownOutcome(t *testing.T) {
-	proxy := httptest.NewUnstartedServer(nil)
+	proxy := httptest.NewTestServer(t, nil)
 	proxy.EnableHTTP2 = true
 	proxy.Config.TLSNextProto = map[string]func(*http.Server, *tls.Conn, http.Handler){"h2": resetStreams}
 	proxy.StartTLS()
-	defer proxy.Close()
 
 	client := pbconnect.NewLockServiceClient(proxy.Client(), proxy.URL)
 	_, err := client.Write(t.Context(), writeRequest("v").GetWrite())

@@ -79,24 +79,18 @@ func TestNewClientReadsEnvironment(t *testing.T) {
 }
 
 func TestDualStackOnlyOnRequest(t *testing.T) {
-	store := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	store := httptest.NewTestServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Has("location") && !strings.Contains(r.Host, "dualstack") {
 			fmt.Fprint(w, "<LocationConstraint>eu-north-1</LocationConstraint>")
 			return
 		}
 		http.Error(w, "<Error><Message>reached "+r.Host+"</Message></Error>", http.StatusBadRequest)
 	}))
-	defer store.Close()
 	saved := minio.DefaultTransport
 	defer func() { minio.DefaultTransport = saved }()
 	// Every host name leads to the mock.
 	minio.DefaultTransport = func(bool) (*http.Transport, error) {
-		transport := store.Client().Transport.(*http.Transport).Clone()
-		transport.TLSClientConfig.ServerName = "example.com"
-		transport.DialContext = func(ctx context.Context, network, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, network, store.Listener.Addr().String())
-		}
-		return transport, nil
+		return store.Client().Transport.(*http.Transport).Clone(), nil
 	}
 
 	const (
