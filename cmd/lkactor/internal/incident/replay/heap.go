@@ -11,33 +11,30 @@ import (
 // stacks and free little.
 const (
 	gcPercent = 400
-	// A log that has manyLocks in use at the first collection gets no further one below minHeap. Other
-	// logs are faster if they reuse their memory.
-	manyLocks = 1000
+	// Once a log has manyLocks in use, the next collection waits for minHeap. Other logs are faster if
+	// they reuse their memory.
+	manyLocks = 2000
 	minHeap   = 256 << 20
 )
 
-// collectRarely sets the garbage collector's pace for a replay on actors, unless the user has.
-func collectRarely() {
-	if os.Getenv("GOGC") != "" {
-		return
+// collectRarely sets the garbage collector's pace for a replay on actors, unless the user has. The
+// replay must call adjust now and then, from one goroutine.
+func collectRarely() (adjust func()) {
+	isSettled := os.Getenv("GOGC") != "" || os.Getenv("GOMEMLIMIT") != "" || isAddressSpaceLimited()
+	if os.Getenv("GOGC") == "" {
+		debug.SetGCPercent(gcPercent)
 	}
-	debug.SetGCPercent(gcPercent)
-	if os.Getenv("GOMEMLIMIT") != "" || isAddressSpaceLimited() {
-		return
-	}
-	afterCollection(func() {
-		if runtime.NumGoroutine() < manyLocks {
+	return func() {
+		if isSettled || runtime.NumGoroutine() < manyLocks {
 			return
 		}
+		isSettled = true
 		// Go has no setting for a minimum heap, so a limit starts the next collection, which lifts it.
 		debug.SetGCPercent(-1)
 		debug.SetMemoryLimit(minHeap)
-		afterCollection(func() {
+		runtime.AddCleanup(new(*byte), func(struct{}) {
 			debug.SetGCPercent(gcPercent)
 			debug.SetMemoryLimit(math.MaxInt64)
-		})
-	})
+		}, struct{}{})
+	}
 }
-
-func afterCollection(fn func()) { runtime.AddCleanup(new(*byte), func(fn func()) { fn() }, fn) }
