@@ -12,8 +12,8 @@ import (
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
 
-// handoffs are the ways to have a lock do its work. Each returns a function that makes it call work.
-// The last two return at once, so the locks can work in parallel.
+// handoffs are the ways to have a lock do its work. Each returns a function that makes it call
+// work. The last two return at once, so the locks can work in parallel.
 var handoffs = []struct {
 	name  string
 	start func(b *testing.B, system *actor.ActorSystem, work func()) (send func())
@@ -48,8 +48,8 @@ var handoffs = []struct {
 	}},
 }
 
-// BenchmarkHandoff shows why the lock actors take turns. An op renews the lease of one of 512 locks.
-// The renewals are independent, which is the best case for working in parallel.
+// BenchmarkHandoff shows why the lock actors take turns. An op renews the lease of one of 512
+// locks. The renewals are independent, which is the best case for working in parallel.
 func BenchmarkHandoff(b *testing.B) {
 	const locks = 512
 	for _, handoff := range handoffs {

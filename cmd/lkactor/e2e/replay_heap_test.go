@@ -1,5 +1,3 @@
-//go:build linux
-
 package e2e
 
 import (
@@ -7,36 +5,43 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 )
 
-// The minimum heap spares 30,000 locks every collection but perhaps the first, and ends for 50,000.
-func TestReplayOfManyLocksCollectsRarely(t *testing.T) {
+// Locks that stay in use need no collection, but garbage must not pile up beside a few of them.
+func TestReplayCollectsOnlyWhenThereIsGarbage(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
-		locks       int
-		setting     string
-		least, most int
+		locks, reads int
+		setting      string
+		collects     bool
 	}{
-		{30_000, "", 0, 1},
-		{30_000, "export GOMEMLIMIT=1GiB;", 2, 6},
-		{30_000, "ulimit -v 4000000;", 2, 6},
-		{50_000, "", 1, 3},
+		{20_000, 0, "GOGC=", false},
+		{20_000, 0, "GOMEMLIMIT=1GiB", true},
+		{2500, 300_000, "GOGC=", true},
 	} {
 		var log []byte
 		for i := range test.locks {
 			log = fmt.Appendf(log, `["acquire",0,"c%d","L%[1]d",900]`+"\n", i)
 		}
-		cmd := exec.CommandContext(t.Context(), "sh", "-c", test.setting+"exec lkactor replay")
-		cmd.Env = append(os.Environ(), "GODEBUG=gctrace=1", "GOMAXPROCS=2", "GOGC=", "GOMEMLIMIT=")
+		log = append(log, strings.Repeat(`["inspect",0,"L1"]`+"\n", test.reads)...)
+		cmd := exec.CommandContext(t.Context(), "lkactor", "replay")
+		cmd.Env = append(os.Environ(), "GODEBUG=gctrace=1", "GOMAXPROCS=2", "GOGC=", "GOMEMLIMIT=", test.setting)
 		cmd.Stdin = bytes.NewReader(log)
 		var trace strings.Builder
 		cmd.Stderr = &trace
 		results, err := cmd.Output()
-		granted, collections := bytes.Count(results, []byte("granted")), strings.Count(trace.String(), " MB goal")
-		if err != nil || granted != test.locks || collections < test.least || collections > test.most {
-			t.Errorf("with %+v, got %d grants and error %v after these collections:\n%s", test, granted, err, &trace)
+		heaps := regexp.MustCompile(`(\d+)->\d+->\d+ MB`).FindAllStringSubmatch(trace.String(), -1)
+		if err != nil || bytes.Count(results, []byte("granted")) != test.locks || (len(heaps) > 0) != test.collects || len(heaps) > 20 {
+			t.Fatalf("with %+v, got error %v after these collections:\n%s", test, err, &trace)
+		}
+		if test.collects {
+			if first, _ := strconv.Atoi(heaps[0][1]); first > 64 {
+				t.Errorf("with %+v, the first collection waited for %d MB", test, first)
+			}
 		}
 	}
 }

@@ -7,11 +7,13 @@ import (
 	cmap "github.com/orcaman/concurrent-map"
 )
 
-// Proto.Actor's registry has 1,024 buckets of 32 maps each, for programs that spawn concurrently. Here,
-// only the sequencer spawns many actors, and one map spares it several cache misses for each.
+// Each bucket of Proto.Actor's registry would have 32 maps.
 func init() { cmap.SHARD_COUNT = 1 }
 
 // NewActorSystem returns an actor system that writes no log of its own.
+//
+// Its registry is one map. Proto.Actor has 1,024 buckets for programs that spawn concurrently, but in
+// all our commands only the sequencer spawns many actors, and would miss the cache for each.
 func NewActorSystem() *actor.ActorSystem {
 	system := actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger {
 		return slog.New(slog.DiscardHandler)

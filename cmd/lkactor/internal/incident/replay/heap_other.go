@@ -1,5 +1,0 @@
-//go:build !linux
-
-package replay
-
-func isAddressSpaceLimited() bool { return false }
