@@ -164,3 +164,10 @@ func TestEntriesCrossBufferBoundary(t *testing.T) {
 		}
 	}
 }
+
+func TestSplitFindsTheEndOfAString(t *testing.T) {
+	want := []string{`"C:\\"`, `"\",]"`, `["\\\"","\\\\"]`, `1`}
+	if got := firstElements("[" + strings.Join(want, " , ") + "]"); !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

@@ -30,3 +30,20 @@ func TestPairsAreWrittenInBatches(t *testing.T) {
 		t.Errorf("got %d lines in %d writes, beginning with %q", len(lines), out.writes, lines[:2])
 	}
 }
+
+// A repeat runs on its own, so the results of one batch arrive in several parts.
+func TestPairsOfABatchInSeveralParts(t *testing.T) {
+	ops := []string{`["read",0,"L","a"]`, `["repeat",1,2,1,["read","L","b"]]`, `["read",9,"L","c"]`}
+	var out strings.Builder
+	log := strings.NewReader("[" + strings.Join(ops, ",") + "]")
+	pairs := &pairWriter{decoder: oplog.NewDecoder(log, "log", oplog.Array), out: &out}
+	if err := sequencer.Replay(t.Context(), nil, pairs.read, pairs.Write); err != nil {
+		t.Fatal(err)
+	}
+	lines := strings.Split(out.String(), "\n")
+	for i, op := range ops {
+		if !strings.HasPrefix(lines[i], op) {
+			t.Errorf("got line %q, want the operation %s", lines[i], op)
+		}
+	}
+}
