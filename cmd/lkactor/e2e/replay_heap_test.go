@@ -34,7 +34,7 @@ func TestReplayCollectsOnlyWhenThereIsGarbage(t *testing.T) {
 		var trace strings.Builder
 		cmd.Stderr = &trace
 		results, err := cmd.Output()
-		heaps := regexp.MustCompile(`(\d+)->\d+->\d+ MB`).FindAllStringSubmatch(trace.String(), -1)
+		heaps := regexp.MustCompile(`(\d\d+)->\d+->\d+ MB`).FindAllStringSubmatch(trace.String(), -1) // not at start-up
 		if err != nil || bytes.Count(results, []byte("granted")) != test.locks || (len(heaps) > 0) != test.collects || len(heaps) > 20 {
 			t.Fatalf("with %+v, got error %v after these collections:\n%s", test, err, &trace)
 		}

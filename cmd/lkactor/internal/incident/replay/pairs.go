@@ -18,6 +18,8 @@ const operationWidth = 56
 type pairWriter struct {
 	decoder *oplog.Decoder
 	out     io.Writer
+	// oneByOne keeps the decoder from waiting for a full batch of an array that arrives slowly.
+	oneByOne bool
 
 	mu      sync.Mutex
 	pending []entry // those that were read, and have no result yet
@@ -27,6 +29,9 @@ type pairWriter struct {
 type entry struct{ text, reason string }
 
 func (p *pairWriter) read(ops []plain.Operation) (int, error) {
+	if p.oneByOne {
+		ops = ops[:1]
+	}
 	texts := make([]string, len(ops))
 	n, err := p.decoder.ReadTexts(ops, texts)
 	p.mu.Lock()
