@@ -5,6 +5,7 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
+	"runtime/metrics"
 	"sync"
 )
 
@@ -40,12 +41,25 @@ func collectRarely() (adjust func()) {
 			debug.SetMemoryLimit(limit)
 		}
 	}
-	debug.SetGCPercent(-1)
-	raise(minHeap)
-	// A tiny object without pointers could share its memory with one that stays alive.
-	runtime.AddCleanup(new(*byte), func(struct{}) {
+	lift := sync.OnceFunc(func() {
 		debug.SetGCPercent(gcPercent)
 		raise(math.MaxInt64)
-	}, struct{}{})
-	return func() { raise(minHeap + minHeapPerLock*int64(runtime.NumGoroutine())) }
+	})
+	debug.SetGCPercent(-1)
+	raise(minHeap)
+	before := collections()
+	// This covers a long batch. A tiny object without pointers could share its memory with a live one.
+	runtime.AddCleanup(new(*byte), func(struct{}) { lift() }, struct{}{})
+	return func() {
+		if collections() > before { // on one core, the cleanup can be late
+			lift()
+		}
+		raise(minHeap + minHeapPerLock*int64(runtime.NumGoroutine()))
+	}
+}
+
+func collections() uint64 {
+	sample := []metrics.Sample{{Name: "/gc/cycles/total:gc-cycles"}}
+	metrics.Read(sample)
+	return sample[0].Value.Uint64()
 }
