@@ -30,7 +30,11 @@ const (
 func TestMain(m *testing.M) {
 	if first := os.Getenv(firstDayVariable); first != "" {
 		firstDay = must(time.Parse(time.DateOnly, first))
-		main()
+		if engine := os.Getenv(engineVariable); engine != "" {
+			serveOn(engine)
+		} else {
+			main()
+		}
 		return
 	}
 	envtest.Clear()
@@ -48,6 +52,7 @@ func must[T any](value T, err error) T {
 type deployment struct {
 	*testing.T
 	dir, url string
+	engine   string // for serveOn, or empty for the program itself
 	first    time.Time
 }
 
@@ -58,7 +63,7 @@ func (d deployment) command(args ...string) *exec.Cmd {
 	d.Cleanup(cancel)
 	cmd := exec.CommandContext(ctx, must(os.Executable()), args...)
 	cmd.Dir = d.dir
-	cmd.Env = append(os.Environ(), firstDayVariable+"="+d.day(0), "DATABASE_URL="+d.url)
+	cmd.Env = append(os.Environ(), firstDayVariable+"="+d.day(0), "DATABASE_URL="+d.url, engineVariable+"="+d.engine)
 	return cmd
 }
 
@@ -90,7 +95,7 @@ func (d deployment) drain(cmd *exec.Cmd) {
 
 // play kills the service and updates it while it catches up, and then corrects a day.
 func play(t *testing.T, db *sql.DB, dir, url string) {
-	d := deployment{t, dir, url, time.Now().In(zone).AddDate(0, 0, -days)}
+	d := deployment{t, dir, url, "", time.Now().In(zone).AddDate(0, 0, -days)}
 	cmd, _, await := d.start()
 	await(" done ")
 	_ = cmd.Process.Kill()
@@ -118,13 +123,17 @@ func play(t *testing.T, db *sql.DB, dir, url string) {
 		}
 	}
 	d.drain(cmd)
+	d.wantWholeDays(db)
+}
 
+func (d deployment) wantWholeDays(db *sql.DB) {
+	d.Helper()
 	var orders, refunds, reports, right int
 	err := db.QueryRow(`SELECT (SELECT count(*) FROM demo_orders WHERE day < $1), (SELECT count(*) FROM demo_refunds WHERE day < $1),
 		count(*), count(DISTINCT CASE total WHEN 1042 THEN day END) FROM demo_report WHERE day < $1`, d.day(days)).
 		Scan(&orders, &refunds, &reports, &right)
 	if err != nil || orders != 2*days || refunds != days || reports != days || right != days {
-		t.Errorf("%d days have %d orders, %d refunds and %d reports, of which %d are right; error %v",
+		d.Errorf("%d days have %d orders, %d refunds and %d reports, of which %d are right; error %v",
 			days, orders, refunds, reports, right, err)
 	}
 }
