@@ -108,3 +108,23 @@ func TestReadFencesWithEachOfSeveralInheritedLeases(t *testing.T) {
 		})
 	}
 }
+
+func TestFirstReadOfAHolderFailsOnceTheEngineHasStopped(t *testing.T) {
+	withSpy(t, func(t *testing.T, s *spy, _ *client.Client) {
+		acquire(t, open(t, s.client, "holder"), "a")
+		check(t, s.engine.Stop(t.Context()))
+		// The fake clock would never end a busy loop.
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		s.next("delete", func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
+			s.next("delete", func(context.Context, *pb.Request) (*pb.Response, error) {
+				cancel()
+				return nil, ctx.Err()
+			})
+			return transportOf(s.engine).RoundTrip(ctx, req)
+		})
+		_, _, err := s.client.Read(ctx, "a", "counter")
+		wantError(t, err, client.ErrStopped)
+		s.wantSent(t, "delete", "[0s]")
+	})
+}
