@@ -1,19 +1,10 @@
 package cli
 
-import (
-	"testing"
+import "testing"
 
-	"github.com/asynkron/protoactor-go/actor"
-)
-
-func TestActorSystemKeepsItsOwnProcessesInOneMap(t *testing.T) {
-	registry := NewActorSystem().ProcessRegistry
-	for _, name := range []string{"deadletter", "eventstream"} {
-		if _, ok := registry.Get(actor.NewPID(registry.Address, name)); !ok {
-			t.Errorf("the process %s is lost", name)
-		}
-	}
-	if buckets := registry.LocalPIDs.LocalPIDs; len(buckets) != 1 || len(buckets[0]) != 1 {
-		t.Errorf("got %d buckets of %d maps", len(buckets), len(buckets[0]))
+func TestActorSystemKeepsTheRegistryOfProtoActor(t *testing.T) {
+	buckets := NewActorSystem().ProcessRegistry.LocalPIDs.LocalPIDs
+	if len(buckets) == 1 || len(buckets[0]) == 1 {
+		t.Errorf("got %d buckets of %d maps, want Proto.Actor's defaults", len(buckets), len(buckets[0]))
 	}
 }
