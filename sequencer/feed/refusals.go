@@ -69,7 +69,7 @@ func (f *Feed) AddRefusal(oldest *lease.Entry, now lease.Instant) {
 	}
 	r.refusals++
 	r.lastRefusal = now
-	r.heldFor = f.Between(r.Since, now)
+	r.heldFor = f.tracker.length(span{r.Since, now})
 	rs.byHeldFor.ReplaceOrInsert(r)
 }
 

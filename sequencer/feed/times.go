@@ -14,9 +14,6 @@ import (
 // This file converts the engine's instants for responses. The engine's clock stands still during an
 // outage (E5), but the times and durations that people read must agree with the wall clock.
 
-// Between returns the time between two instants, including the recent outages.
-func (f *Feed) Between(from, to lease.Instant) time.Duration { return f.tracker.length(span{from, to}) }
-
 // Since returns the time from which the feed has seen the events of m, or nil if it is unknown.
 func (f *Feed) Since(m *machine.Machine) *timestamppb.Timestamp {
 	if f.since.IsZero() {

@@ -373,7 +373,9 @@ type EngineState struct {
 	// The highest floor that a Command or a restore has set. Drops can raise token_floor above it.
 	ConfiguredTokenFloor int64 `protobuf:"varint,10,opt,name=configured_token_floor,json=configuredTokenFloor,proto3" json:"configured_token_floor,omitempty"`
 	// The last arrival number. Requests are numbered as they arrive, which orders the queues (N15).
-	LastNumber    uint64 `protobuf:"varint,11,opt,name=last_number,json=lastNumber,proto3" json:"last_number,omitempty"`
+	LastNumber uint64 `protobuf:"varint,11,opt,name=last_number,json=lastNumber,proto3" json:"last_number,omitempty"`
+	// If it is unset, the standstills up to time are unknown.
+	Standstills   *Standstills `protobuf:"bytes,12,opt,name=standstills,proto3" json:"standstills,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -485,6 +487,69 @@ func (x *EngineState) GetLastNumber() uint64 {
 	return 0
 }
 
+func (x *EngineState) GetStandstills() *Standstills {
+	if x != nil {
+		return x.Standstills
+	}
+	return nil
+}
+
+// Standstills are the outages in which the engine's clock stood still (E5). They are for display
+// only.
+type Standstills struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The list has every standstill that ended after this time.
+	KnownFrom int64 `protobuf:"varint,1,opt,name=known_from,json=knownFrom,proto3" json:"known_from,omitempty"`
+	// Oldest first.
+	List          []*Standstills_Standstill `protobuf:"bytes,2,rep,name=list,proto3" json:"list,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Standstills) Reset() {
+	*x = Standstills{}
+	mi := &file_lkactor_v1_log_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Standstills) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Standstills) ProtoMessage() {}
+
+func (x *Standstills) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_log_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Standstills.ProtoReflect.Descriptor instead.
+func (*Standstills) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_log_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Standstills) GetKnownFrom() int64 {
+	if x != nil {
+		return x.KnownFrom
+	}
+	return 0
+}
+
+func (x *Standstills) GetList() []*Standstills_Standstill {
+	if x != nil {
+		return x.List
+	}
+	return nil
+}
+
 // SessionState is a session without its leases, which are stored with their locks.
 type SessionState struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
@@ -513,7 +578,7 @@ type SessionState struct {
 
 func (x *SessionState) Reset() {
 	*x = SessionState{}
-	mi := &file_lkactor_v1_log_proto_msgTypes[4]
+	mi := &file_lkactor_v1_log_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -525,7 +590,7 @@ func (x *SessionState) String() string {
 func (*SessionState) ProtoMessage() {}
 
 func (x *SessionState) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_log_proto_msgTypes[4]
+	mi := &file_lkactor_v1_log_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -538,7 +603,7 @@ func (x *SessionState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionState.ProtoReflect.Descriptor instead.
 func (*SessionState) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_log_proto_rawDescGZIP(), []int{4}
+	return file_lkactor_v1_log_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SessionState) GetInfo() *SessionInfo {
@@ -649,7 +714,7 @@ type AcquireOptions struct {
 
 func (x *AcquireOptions) Reset() {
 	*x = AcquireOptions{}
-	mi := &file_lkactor_v1_log_proto_msgTypes[5]
+	mi := &file_lkactor_v1_log_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -661,7 +726,7 @@ func (x *AcquireOptions) String() string {
 func (*AcquireOptions) ProtoMessage() {}
 
 func (x *AcquireOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_log_proto_msgTypes[5]
+	mi := &file_lkactor_v1_log_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -674,7 +739,7 @@ func (x *AcquireOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireOptions.ProtoReflect.Descriptor instead.
 func (*AcquireOptions) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_log_proto_rawDescGZIP(), []int{5}
+	return file_lkactor_v1_log_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *AcquireOptions) GetMode() Mode {
@@ -757,7 +822,7 @@ type LockState struct {
 
 func (x *LockState) Reset() {
 	*x = LockState{}
-	mi := &file_lkactor_v1_log_proto_msgTypes[6]
+	mi := &file_lkactor_v1_log_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -769,7 +834,7 @@ func (x *LockState) String() string {
 func (*LockState) ProtoMessage() {}
 
 func (x *LockState) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_log_proto_msgTypes[6]
+	mi := &file_lkactor_v1_log_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -782,7 +847,7 @@ func (x *LockState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockState.ProtoReflect.Descriptor instead.
 func (*LockState) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_log_proto_rawDescGZIP(), []int{6}
+	return file_lkactor_v1_log_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *LockState) GetName() string {
@@ -860,7 +925,7 @@ type Command_Tick struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The leader's wall clock, logged when it takes over and every hour.
 	WallTime *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=wall_time,json=wallTime,proto3" json:"wall_time,omitempty"`
-	// Set on the first tick after an election or a restart. It has no effect on the state.
+	// Set on the first tick after an election or a restart. It affects only the Standstills.
 	NewLeader     bool `protobuf:"varint,2,opt,name=new_leader,json=newLeader,proto3" json:"new_leader,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -868,7 +933,7 @@ type Command_Tick struct {
 
 func (x *Command_Tick) Reset() {
 	*x = Command_Tick{}
-	mi := &file_lkactor_v1_log_proto_msgTypes[7]
+	mi := &file_lkactor_v1_log_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -880,7 +945,7 @@ func (x *Command_Tick) String() string {
 func (*Command_Tick) ProtoMessage() {}
 
 func (x *Command_Tick) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_log_proto_msgTypes[7]
+	mi := &file_lkactor_v1_log_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -921,7 +986,7 @@ type Command_DropLocks struct {
 
 func (x *Command_DropLocks) Reset() {
 	*x = Command_DropLocks{}
-	mi := &file_lkactor_v1_log_proto_msgTypes[8]
+	mi := &file_lkactor_v1_log_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -933,7 +998,7 @@ func (x *Command_DropLocks) String() string {
 func (*Command_DropLocks) ProtoMessage() {}
 
 func (x *Command_DropLocks) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_log_proto_msgTypes[8]
+	mi := &file_lkactor_v1_log_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -956,6 +1021,59 @@ func (x *Command_DropLocks) GetLocks() []string {
 	return nil
 }
 
+type Standstills_Standstill struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The time of the first command after it.
+	End           int64 `protobuf:"varint,1,opt,name=end,proto3" json:"end,omitempty"`
+	Length        int64 `protobuf:"varint,2,opt,name=length,proto3" json:"length,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Standstills_Standstill) Reset() {
+	*x = Standstills_Standstill{}
+	mi := &file_lkactor_v1_log_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Standstills_Standstill) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Standstills_Standstill) ProtoMessage() {}
+
+func (x *Standstills_Standstill) ProtoReflect() protoreflect.Message {
+	mi := &file_lkactor_v1_log_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Standstills_Standstill.ProtoReflect.Descriptor instead.
+func (*Standstills_Standstill) Descriptor() ([]byte, []int) {
+	return file_lkactor_v1_log_proto_rawDescGZIP(), []int{4, 0}
+}
+
+func (x *Standstills_Standstill) GetEnd() int64 {
+	if x != nil {
+		return x.End
+	}
+	return 0
+}
+
+func (x *Standstills_Standstill) GetLength() int64 {
+	if x != nil {
+		return x.Length
+	}
+	return 0
+}
+
 type SessionState_Claim struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Lock          string                 `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`
@@ -966,7 +1084,7 @@ type SessionState_Claim struct {
 
 func (x *SessionState_Claim) Reset() {
 	*x = SessionState_Claim{}
-	mi := &file_lkactor_v1_log_proto_msgTypes[9]
+	mi := &file_lkactor_v1_log_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -978,7 +1096,7 @@ func (x *SessionState_Claim) String() string {
 func (*SessionState_Claim) ProtoMessage() {}
 
 func (x *SessionState_Claim) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_log_proto_msgTypes[9]
+	mi := &file_lkactor_v1_log_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -991,7 +1109,7 @@ func (x *SessionState_Claim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionState_Claim.ProtoReflect.Descriptor instead.
 func (*SessionState_Claim) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_log_proto_rawDescGZIP(), []int{4, 0}
+	return file_lkactor_v1_log_proto_rawDescGZIP(), []int{5, 0}
 }
 
 func (x *SessionState_Claim) GetLock() string {
@@ -1030,7 +1148,7 @@ type LockState_Entry struct {
 
 func (x *LockState_Entry) Reset() {
 	*x = LockState_Entry{}
-	mi := &file_lkactor_v1_log_proto_msgTypes[10]
+	mi := &file_lkactor_v1_log_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1042,7 +1160,7 @@ func (x *LockState_Entry) String() string {
 func (*LockState_Entry) ProtoMessage() {}
 
 func (x *LockState_Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_log_proto_msgTypes[10]
+	mi := &file_lkactor_v1_log_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1055,7 +1173,7 @@ func (x *LockState_Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockState_Entry.ProtoReflect.Descriptor instead.
 func (*LockState_Entry) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_log_proto_rawDescGZIP(), []int{6, 0}
+	return file_lkactor_v1_log_proto_rawDescGZIP(), []int{7, 0}
 }
 
 func (x *LockState_Entry) GetSessionId() string {
@@ -1132,7 +1250,7 @@ type LockState_MinHold struct {
 
 func (x *LockState_MinHold) Reset() {
 	*x = LockState_MinHold{}
-	mi := &file_lkactor_v1_log_proto_msgTypes[11]
+	mi := &file_lkactor_v1_log_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1144,7 +1262,7 @@ func (x *LockState_MinHold) String() string {
 func (*LockState_MinHold) ProtoMessage() {}
 
 func (x *LockState_MinHold) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_log_proto_msgTypes[11]
+	mi := &file_lkactor_v1_log_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1157,7 +1275,7 @@ func (x *LockState_MinHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockState_MinHold.ProtoReflect.Descriptor instead.
 func (*LockState_MinHold) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_log_proto_rawDescGZIP(), []int{6, 1}
+	return file_lkactor_v1_log_proto_rawDescGZIP(), []int{7, 1}
 }
 
 func (x *LockState_MinHold) GetSession() *SessionInfo {
@@ -1194,7 +1312,7 @@ type LockState_Size struct {
 
 func (x *LockState_Size) Reset() {
 	*x = LockState_Size{}
-	mi := &file_lkactor_v1_log_proto_msgTypes[12]
+	mi := &file_lkactor_v1_log_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1206,7 +1324,7 @@ func (x *LockState_Size) String() string {
 func (*LockState_Size) ProtoMessage() {}
 
 func (x *LockState_Size) ProtoReflect() protoreflect.Message {
-	mi := &file_lkactor_v1_log_proto_msgTypes[12]
+	mi := &file_lkactor_v1_log_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1219,7 +1337,7 @@ func (x *LockState_Size) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockState_Size.ProtoReflect.Descriptor instead.
 func (*LockState_Size) Descriptor() ([]byte, []int) {
-	return file_lkactor_v1_log_proto_rawDescGZIP(), []int{6, 2}
+	return file_lkactor_v1_log_proto_rawDescGZIP(), []int{7, 2}
 }
 
 func (x *LockState_Size) GetSlots() uint32 {
@@ -1276,7 +1394,7 @@ const file_lkactor_v1_log_proto_rawDesc = "" +
 	"\x06engine\x18\x01 \x01(\v2\x17.lkactor.v1.EngineStateH\x00R\x06engine\x124\n" +
 	"\asession\x18\x02 \x01(\v2\x18.lkactor.v1.SessionStateH\x00R\asession\x12+\n" +
 	"\x04lock\x18\x03 \x01(\v2\x15.lkactor.v1.LockStateH\x00R\x04lockB\x06\n" +
-	"\x04kind\"\x89\x03\n" +
+	"\x04kind\"\xc4\x03\n" +
 	"\vEngineState\x12'\n" +
 	"\x0fcluster_version\x18\x01 \x01(\rR\x0eclusterVersion\x12\x12\n" +
 	"\x04time\x18\x02 \x01(\x03R\x04time\x120\n" +
@@ -1292,7 +1410,16 @@ const file_lkactor_v1_log_proto_rawDesc = "" +
 	"\x16configured_token_floor\x18\n" +
 	" \x01(\x03R\x14configuredTokenFloor\x12\x1f\n" +
 	"\vlast_number\x18\v \x01(\x04R\n" +
-	"lastNumber\"\xd1\x04\n" +
+	"lastNumber\x129\n" +
+	"\vstandstills\x18\f \x01(\v2\x17.lkactor.v1.StandstillsR\vstandstills\"\x9c\x01\n" +
+	"\vStandstills\x12\x1d\n" +
+	"\n" +
+	"known_from\x18\x01 \x01(\x03R\tknownFrom\x126\n" +
+	"\x04list\x18\x02 \x03(\v2\".lkactor.v1.Standstills.StandstillR\x04list\x1a6\n" +
+	"\n" +
+	"Standstill\x12\x10\n" +
+	"\x03end\x18\x01 \x01(\x03R\x03end\x12\x16\n" +
+	"\x06length\x18\x02 \x01(\x03R\x06length\"\xd1\x04\n" +
 	"\fSessionState\x12+\n" +
 	"\x04info\x18\x01 \x01(\v2\x17.lkactor.v1.SessionInfoR\x04info\x12\x10\n" +
 	"\x03ttl\x18\x02 \x01(\x03R\x03ttl\x12\x1a\n" +
@@ -1377,56 +1504,60 @@ func file_lkactor_v1_log_proto_rawDescGZIP() []byte {
 	return file_lkactor_v1_log_proto_rawDescData
 }
 
-var file_lkactor_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_lkactor_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_lkactor_v1_log_proto_goTypes = []any{
-	(*Command)(nil),               // 0: lkactor.v1.Command
-	(*Proposal)(nil),              // 1: lkactor.v1.Proposal
-	(*SnapshotRecord)(nil),        // 2: lkactor.v1.SnapshotRecord
-	(*EngineState)(nil),           // 3: lkactor.v1.EngineState
-	(*SessionState)(nil),          // 4: lkactor.v1.SessionState
-	(*AcquireOptions)(nil),        // 5: lkactor.v1.AcquireOptions
-	(*LockState)(nil),             // 6: lkactor.v1.LockState
-	(*Command_Tick)(nil),          // 7: lkactor.v1.Command.Tick
-	(*Command_DropLocks)(nil),     // 8: lkactor.v1.Command.DropLocks
-	(*SessionState_Claim)(nil),    // 9: lkactor.v1.SessionState.Claim
-	(*LockState_Entry)(nil),       // 10: lkactor.v1.LockState.Entry
-	(*LockState_MinHold)(nil),     // 11: lkactor.v1.LockState.MinHold
-	(*LockState_Size)(nil),        // 12: lkactor.v1.LockState.Size
-	nil,                           // 13: lkactor.v1.LockState.ValuesEntry
-	(*Request)(nil),               // 14: lkactor.v1.Request
-	(*timestamppb.Timestamp)(nil), // 15: google.protobuf.Timestamp
-	(*SessionInfo)(nil),           // 16: lkactor.v1.SessionInfo
-	(AcquireStatus)(0),            // 17: lkactor.v1.AcquireStatus
-	(*WaitEdge)(nil),              // 18: lkactor.v1.WaitEdge
-	(Mode)(0),                     // 19: lkactor.v1.Mode
+	(*Command)(nil),                // 0: lkactor.v1.Command
+	(*Proposal)(nil),               // 1: lkactor.v1.Proposal
+	(*SnapshotRecord)(nil),         // 2: lkactor.v1.SnapshotRecord
+	(*EngineState)(nil),            // 3: lkactor.v1.EngineState
+	(*Standstills)(nil),            // 4: lkactor.v1.Standstills
+	(*SessionState)(nil),           // 5: lkactor.v1.SessionState
+	(*AcquireOptions)(nil),         // 6: lkactor.v1.AcquireOptions
+	(*LockState)(nil),              // 7: lkactor.v1.LockState
+	(*Command_Tick)(nil),           // 8: lkactor.v1.Command.Tick
+	(*Command_DropLocks)(nil),      // 9: lkactor.v1.Command.DropLocks
+	(*Standstills_Standstill)(nil), // 10: lkactor.v1.Standstills.Standstill
+	(*SessionState_Claim)(nil),     // 11: lkactor.v1.SessionState.Claim
+	(*LockState_Entry)(nil),        // 12: lkactor.v1.LockState.Entry
+	(*LockState_MinHold)(nil),      // 13: lkactor.v1.LockState.MinHold
+	(*LockState_Size)(nil),         // 14: lkactor.v1.LockState.Size
+	nil,                            // 15: lkactor.v1.LockState.ValuesEntry
+	(*Request)(nil),                // 16: lkactor.v1.Request
+	(*timestamppb.Timestamp)(nil),  // 17: google.protobuf.Timestamp
+	(*SessionInfo)(nil),            // 18: lkactor.v1.SessionInfo
+	(AcquireStatus)(0),             // 19: lkactor.v1.AcquireStatus
+	(*WaitEdge)(nil),               // 20: lkactor.v1.WaitEdge
+	(Mode)(0),                      // 21: lkactor.v1.Mode
 }
 var file_lkactor_v1_log_proto_depIdxs = []int32{
-	14, // 0: lkactor.v1.Command.request:type_name -> lkactor.v1.Request
-	7,  // 1: lkactor.v1.Command.tick:type_name -> lkactor.v1.Command.Tick
-	8,  // 2: lkactor.v1.Command.drop_locks:type_name -> lkactor.v1.Command.DropLocks
+	16, // 0: lkactor.v1.Command.request:type_name -> lkactor.v1.Request
+	8,  // 1: lkactor.v1.Command.tick:type_name -> lkactor.v1.Command.Tick
+	9,  // 2: lkactor.v1.Command.drop_locks:type_name -> lkactor.v1.Command.DropLocks
 	0,  // 3: lkactor.v1.Proposal.commands:type_name -> lkactor.v1.Command
 	3,  // 4: lkactor.v1.SnapshotRecord.engine:type_name -> lkactor.v1.EngineState
-	4,  // 5: lkactor.v1.SnapshotRecord.session:type_name -> lkactor.v1.SessionState
-	6,  // 6: lkactor.v1.SnapshotRecord.lock:type_name -> lkactor.v1.LockState
-	15, // 7: lkactor.v1.EngineState.epoch:type_name -> google.protobuf.Timestamp
-	16, // 8: lkactor.v1.SessionState.info:type_name -> lkactor.v1.SessionInfo
-	17, // 9: lkactor.v1.SessionState.last_status:type_name -> lkactor.v1.AcquireStatus
-	18, // 10: lkactor.v1.SessionState.last_cycle:type_name -> lkactor.v1.WaitEdge
-	9,  // 11: lkactor.v1.SessionState.last_claims:type_name -> lkactor.v1.SessionState.Claim
-	19, // 12: lkactor.v1.AcquireOptions.mode:type_name -> lkactor.v1.Mode
-	13, // 13: lkactor.v1.LockState.values:type_name -> lkactor.v1.LockState.ValuesEntry
-	10, // 14: lkactor.v1.LockState.entries:type_name -> lkactor.v1.LockState.Entry
-	11, // 15: lkactor.v1.LockState.min_hold:type_name -> lkactor.v1.LockState.MinHold
-	12, // 16: lkactor.v1.LockState.size:type_name -> lkactor.v1.LockState.Size
-	15, // 17: lkactor.v1.Command.Tick.wall_time:type_name -> google.protobuf.Timestamp
-	5,  // 18: lkactor.v1.SessionState.Claim.options:type_name -> lkactor.v1.AcquireOptions
-	5,  // 19: lkactor.v1.LockState.Entry.options:type_name -> lkactor.v1.AcquireOptions
-	16, // 20: lkactor.v1.LockState.MinHold.session:type_name -> lkactor.v1.SessionInfo
-	21, // [21:21] is the sub-list for method output_type
-	21, // [21:21] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	5,  // 5: lkactor.v1.SnapshotRecord.session:type_name -> lkactor.v1.SessionState
+	7,  // 6: lkactor.v1.SnapshotRecord.lock:type_name -> lkactor.v1.LockState
+	17, // 7: lkactor.v1.EngineState.epoch:type_name -> google.protobuf.Timestamp
+	4,  // 8: lkactor.v1.EngineState.standstills:type_name -> lkactor.v1.Standstills
+	10, // 9: lkactor.v1.Standstills.list:type_name -> lkactor.v1.Standstills.Standstill
+	18, // 10: lkactor.v1.SessionState.info:type_name -> lkactor.v1.SessionInfo
+	19, // 11: lkactor.v1.SessionState.last_status:type_name -> lkactor.v1.AcquireStatus
+	20, // 12: lkactor.v1.SessionState.last_cycle:type_name -> lkactor.v1.WaitEdge
+	11, // 13: lkactor.v1.SessionState.last_claims:type_name -> lkactor.v1.SessionState.Claim
+	21, // 14: lkactor.v1.AcquireOptions.mode:type_name -> lkactor.v1.Mode
+	15, // 15: lkactor.v1.LockState.values:type_name -> lkactor.v1.LockState.ValuesEntry
+	12, // 16: lkactor.v1.LockState.entries:type_name -> lkactor.v1.LockState.Entry
+	13, // 17: lkactor.v1.LockState.min_hold:type_name -> lkactor.v1.LockState.MinHold
+	14, // 18: lkactor.v1.LockState.size:type_name -> lkactor.v1.LockState.Size
+	17, // 19: lkactor.v1.Command.Tick.wall_time:type_name -> google.protobuf.Timestamp
+	6,  // 20: lkactor.v1.SessionState.Claim.options:type_name -> lkactor.v1.AcquireOptions
+	6,  // 21: lkactor.v1.LockState.Entry.options:type_name -> lkactor.v1.AcquireOptions
+	18, // 22: lkactor.v1.LockState.MinHold.session:type_name -> lkactor.v1.SessionInfo
+	23, // [23:23] is the sub-list for method output_type
+	23, // [23:23] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_lkactor_v1_log_proto_init() }
@@ -1454,7 +1585,7 @@ func file_lkactor_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lkactor_v1_log_proto_rawDesc), len(file_lkactor_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

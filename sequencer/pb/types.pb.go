@@ -949,7 +949,10 @@ type Holder struct {
 	Latest int64  `protobuf:"varint,5,opt,name=latest,proto3" json:"latest,omitempty"`
 	Once   string `protobuf:"bytes,6,opt,name=once,proto3" json:"once,omitempty"`
 	// When the lease was granted. Only in GetLock with timeline, and in the roots of GetWaitChain.
-	Since         *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=since,proto3" json:"since,omitempty"`
+	Since *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=since,proto3" json:"since,omitempty"`
+	// Set if the lease may be older than held_for and since say, because the service does not know
+	// all the outages since its grant (A6).
+	MayBeOlder    *bool `protobuf:"varint,8,opt,name=may_be_older,json=mayBeOlder,proto3,oneof" json:"may_be_older,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1033,6 +1036,13 @@ func (x *Holder) GetSince() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *Holder) GetMayBeOlder() bool {
+	if x != nil && x.MayBeOlder != nil {
+		return *x.MayBeOlder
+	}
+	return false
+}
+
 // Waiter is a queued request.
 type Waiter struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -1050,7 +1060,9 @@ type Waiter struct {
 	// The number of locks in the request's set, or 0 if it names only this one (N15).
 	SetSize uint32 `protobuf:"varint,8,opt,name=set_size,json=setSize,proto3" json:"set_size,omitempty"`
 	// When the wait began; see Holder.since. Only in GetLock with timeline.
-	Since         *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=since,proto3" json:"since,omitempty"`
+	Since *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=since,proto3" json:"since,omitempty"`
+	// As in Holder.
+	MayBeOlder    *bool `protobuf:"varint,10,opt,name=may_be_older,json=mayBeOlder,proto3,oneof" json:"may_be_older,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1148,6 +1160,13 @@ func (x *Waiter) GetSince() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *Waiter) GetMayBeOlder() bool {
+	if x != nil && x.MayBeOlder != nil {
+		return *x.MayBeOlder
+	}
+	return false
+}
+
 // MinHold keeps a lock unavailable after its lease has ended (N10).
 type MinHold struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -1237,10 +1256,12 @@ type Lock struct {
 	ResizedAgo *durationpb.Duration `protobuf:"bytes,11,opt,name=resized_ago,json=resizedAgo,proto3" json:"resized_ago,omitempty"`
 	// If the lock has stored values (N12), including the records of once and latest: how much they
 	// count against a stored_bytes quota, and whose quota that is.
-	StoredBytes   uint32 `protobuf:"varint,12,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"`
-	StoredBy      string `protobuf:"bytes,13,opt,name=stored_by,json=storedBy,proto3" json:"stored_by,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	StoredBytes uint32 `protobuf:"varint,12,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"`
+	StoredBy    string `protobuf:"bytes,13,opt,name=stored_by,json=storedBy,proto3" json:"stored_by,omitempty"`
+	// Like Holder.may_be_older, for resized_ago.
+	SizeMayBeOlder *bool `protobuf:"varint,14,opt,name=size_may_be_older,json=sizeMayBeOlder,proto3,oneof" json:"size_may_be_older,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Lock) Reset() {
@@ -1362,6 +1383,13 @@ func (x *Lock) GetStoredBy() string {
 		return x.StoredBy
 	}
 	return ""
+}
+
+func (x *Lock) GetSizeMayBeOlder() bool {
+	if x != nil && x.SizeMayBeOlder != nil {
+		return *x.SizeMayBeOlder
+	}
+	return false
 }
 
 // Interval is a lease or a wait in the queue that has ended.
@@ -2323,7 +2351,7 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"STATE_BUSY\x10\x02\x12\x0e\n" +
 	"\n" +
 	"STATE_KEPT\x10\x03B\a\n" +
-	"\x05_size\"\x94\x02\n" +
+	"\x05_size\"\xcc\x02\n" +
 	"\x06Holder\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\x12'\n" +
 	"\x05lease\x18\x02 \x01(\v2\x11.lkactor.v1.LeaseR\x05lease\x124\n" +
@@ -2331,7 +2359,10 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\bcircular\x18\x04 \x01(\bR\bcircular\x12\x16\n" +
 	"\x06latest\x18\x05 \x01(\x03R\x06latest\x12\x12\n" +
 	"\x04once\x18\x06 \x01(\tR\x04once\x120\n" +
-	"\x05since\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\xc6\x02\n" +
+	"\x05since\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12%\n" +
+	"\fmay_be_older\x18\b \x01(\bH\x00R\n" +
+	"mayBeOlder\x88\x01\x01B\x0f\n" +
+	"\r_may_be_older\"\xfe\x02\n" +
 	"\x06Waiter\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\x12$\n" +
 	"\x04mode\x18\x02 \x01(\x0e2\x10.lkactor.v1.ModeR\x04mode\x12\x1a\n" +
@@ -2342,11 +2373,15 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\x06latest\x18\x06 \x01(\x03R\x06latest\x12\x12\n" +
 	"\x04once\x18\a \x01(\tR\x04once\x12\x19\n" +
 	"\bset_size\x18\b \x01(\rR\asetSize\x120\n" +
-	"\x05since\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\x8b\x01\n" +
+	"\x05since\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12%\n" +
+	"\fmay_be_older\x18\n" +
+	" \x01(\bH\x00R\n" +
+	"mayBeOlder\x88\x01\x01B\x0f\n" +
+	"\r_may_be_older\"\x8b\x01\n" +
 	"\aMinHold\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x03R\x05token\x127\n" +
 	"\tremaining\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\tremaining\x121\n" +
-	"\asession\x18\x03 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\"\xde\x03\n" +
+	"\asession\x18\x03 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\"\xa4\x04\n" +
 	"\x04Lock\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12,\n" +
 	"\aholders\x18\x02 \x03(\v2\x12.lkactor.v1.HolderR\aholders\x12!\n" +
@@ -2364,8 +2399,10 @@ const file_lkactor_v1_types_proto_rawDesc = "" +
 	"\vresized_ago\x18\v \x01(\v2\x19.google.protobuf.DurationR\n" +
 	"resizedAgo\x12!\n" +
 	"\fstored_bytes\x18\f \x01(\rR\vstoredBytes\x12\x1b\n" +
-	"\tstored_by\x18\r \x01(\tR\bstoredByB\a\n" +
-	"\x05_size\"\x95\x03\n" +
+	"\tstored_by\x18\r \x01(\tR\bstoredBy\x12.\n" +
+	"\x11size_may_be_older\x18\x0e \x01(\bH\x01R\x0esizeMayBeOlder\x88\x01\x01B\a\n" +
+	"\x05_sizeB\x14\n" +
+	"\x12_size_may_be_older\"\x95\x03\n" +
 	"\bInterval\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.lkactor.v1.SessionInfoR\asession\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x03R\x05token\x125\n" +
@@ -2647,6 +2684,8 @@ func file_lkactor_v1_types_proto_init() {
 	}
 	file_lkactor_v1_types_proto_msgTypes[0].OneofWrappers = []any{}
 	file_lkactor_v1_types_proto_msgTypes[3].OneofWrappers = []any{}
+	file_lkactor_v1_types_proto_msgTypes[4].OneofWrappers = []any{}
+	file_lkactor_v1_types_proto_msgTypes[5].OneofWrappers = []any{}
 	file_lkactor_v1_types_proto_msgTypes[7].OneofWrappers = []any{}
 	file_lkactor_v1_types_proto_msgTypes[12].OneofWrappers = []any{}
 	type x struct{}

@@ -77,9 +77,16 @@ export const withLocalTimes = (text) => text.replace(/\d{4}-\d\d-\d\dT\d\d:\d\d:
 /** Returns the time of day at which a duration in the current page's data began. */
 export const timeBefore = ({ loadedAt }, value) => timeOfDay(loadedAt - 1000 * seconds(value));
 
+/** Marks a time of day as an upper bound if the server may have missed an outage since then. */
+export const orEarlier = (time, mayBeOlder) => (mayBeOlder ? `${time} or earlier` : time);
+
 /** Returns the time of day at which a holder got its lease, or a waiter began to wait. */
-export const startTime = (app, { since, heldFor, waitedFor }) =>
-  since ? timeOfDay(since) : timeBefore(app, heldFor ?? waitedFor);
+export const startTime = (app, { since, heldFor, waitedFor, mayBeOlder }) =>
+  orEarlier(since ? timeOfDay(since) : timeBefore(app, heldFor ?? waitedFor), mayBeOlder);
+
+/** Returns for how long a holder has had its lease, or a waiter has waited. */
+export const elapsed = ({ heldFor, waitedFor, mayBeOlder }) =>
+  (mayBeOlder ? "≥ " : "") + duration(heldFor ?? waitedFor);
 
 /** Formats a number with thousands separators and at most one decimal. */
 export const number = (n) => n.toLocaleString("en-US", { maximumFractionDigits: 1 });

@@ -19,6 +19,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/testutil/journaltest"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
+	"github.com/leasekeeper/lkactor/sequencer/machine/machinetest"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -33,6 +34,10 @@ type past struct {
 	outages  []outage
 	frozen   time.Duration // for how long the engine's clock stood still in the first outage
 	replica  *sequencer.Replica
+
+	// snapshot, if not nil, makes the engine start from a snapshot, which the function may change.
+	snapshot func(*pb.EngineState)
+	restored *machine.Machine
 }
 
 // An outage is a period in which the service had no leader.
@@ -40,8 +45,13 @@ type outage struct{ fromAgo, toAgo int }
 
 func (p *past) Start(r *sequencer.Replica) error {
 	p.replica = r
-	// A snapshot would not do, because problems and timelines come from the events.
-	err := r.Apply(sequencer.EntryID{Index: 1}, &pb.Proposal{Commands: p.commands})
+	var err error
+	if p.restored != nil {
+		err = r.Restore(p.restored)
+	} else {
+		// Problems and timelines come from the events, which a snapshot lacks.
+		err = r.Apply(sequencer.EntryID{Index: 1}, &pb.Proposal{Commands: p.commands})
+	}
 	r.Lead(sequencer.Term{Number: 1, Since: time.Now()})
 	return err
 }
@@ -69,6 +79,13 @@ func (p *past) serve(t *testing.T, config server.Config) *consoleServer {
 		if err != nil && err.Reason != pb.Reason_REASON_STALE_TOKEN {
 			t.Fatalf("%v: %v", cmd, err)
 		}
+	}
+	if p.snapshot != nil {
+		records := machinetest.ReadSnapshot(t, check.Snapshot())
+		p.snapshot(records[0].GetEngine())
+		var err error
+		p.restored, err = machinetest.Restore(records)
+		must(t, err)
 	}
 	return startServer(t, journaltest.Wrap(p), config)
 }

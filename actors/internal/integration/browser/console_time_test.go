@@ -4,6 +4,7 @@ package browser
 
 import (
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -14,13 +15,55 @@ import (
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
-func TestConsoleTimesIncludeOutages(t *testing.T) {
-	t.Parallel()
+// newPastWithOutage returns a holder, a waiter and a pause that precede an outage of two hours.
+func newPastWithOutage() *past {
 	history := &past{outages: []outage{{310, 300}}, frozen: 2 * time.Hour}
 	history.job(700, "holder", "h", "L")
 	history.job(600, "waiter", "h", "L")
 	history.resize(650, "pool", 0)
 	history.job(640, "pooled", "h").takeSlot(640, "pool")
+	return history
+}
+
+func TestConsoleTimesIncludeOutages(t *testing.T) {
+	t.Parallel()
+	wantTimesWithOutage(t, newPastWithOutage())
+}
+
+func TestConsoleTimesIncludeOutagesBeforeASnapshot(t *testing.T) {
+	t.Parallel()
+	history := newPastWithOutage()
+	history.snapshot = func(*pb.EngineState) {}
+	wantTimesWithOutage(t, history)
+}
+
+func TestConsoleShowsBoundsIfASnapshotLacksTheOutages(t *testing.T) {
+	t.Parallel()
+	history := newPastWithOutage()
+	history.snapshot = func(state *pb.EngineState) {
+		if field := state.ProtoReflect().Descriptor().Fields().ByName("standstills"); field != nil {
+			state.ProtoReflect().Clear(field)
+		}
+	}
+	s := history.serve(t, server.Config{})
+	s.start("later", "M")
+	p := openConsole(t, s.url, "#/lock?name=L")
+	p.awaitText("[data-key=Holders]", "holder")
+	p.wantText("[data-key=Holders]", " or earlier ≥ 1")
+	p.wantText("[data-key=Queue]", " or earlier ≥ 1")
+	p.visit("#/lock?name=pool")
+	p.awaitText(".callout", "paused pool at")
+	p.wantText(".callout", " or earlier.")
+	p.visit("#/locks")
+	p.awaitText("tbody", "≥ 1")
+	p.visit("#/lock?name=M")
+	p.awaitText("[data-key=Holders]", "later")
+	if text := p.text("main"); strings.Contains(text, "earlier") || strings.Contains(text, "≥") {
+		t.Errorf("a lease from after the snapshot has no exact time: %s", text)
+	}
+}
+
+func wantTimesWithOutage(t *testing.T, history *past) {
 	p := openConsole(t, history.serve(t, server.Config{}).url, "#/lock?name=L")
 	start := history.commands[0].GetTick().WallTime.AsTime()
 	timeOf := func(ago time.Duration) string {

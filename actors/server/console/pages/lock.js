@@ -3,7 +3,7 @@
 
 import { call, ignore, isAdmin } from "../api.js";
 import { h } from "../dom.js";
-import { count, duration, enumText, number, seconds, startTime, timeBefore } from "../format.js";
+import { count, duration, elapsed, enumText, number, seconds, startTime, timeBefore } from "../format.js";
 import { href, required, wholeNumber } from "../route.js";
 import { rootCallout } from "../ui/chain.js";
 import { badge, card, columns, heading, icon, none, note, table, tiles } from "../ui/components.js";
@@ -110,7 +110,7 @@ function holdersCard(app, lock) {
       holders.some(hasSlot) && ["Slot", ({ lease }) => lease.slot ?? none(), "number"],
       ["Token", ({ lease }) => lease.token, "number"],
       ["Since", (holder) => startTime(app, holder), "number"],
-      ["Held for", ({ heldFor }) => duration(heldFor), "number"],
+      ["Held for", elapsed, "number"],
       ["Expires in", ({ lease }) => duration(lease.remaining), "number"],
       isAdmin(app.user, lock.name) && ["Action", (holder) => revokeLeaseButton(app, holder), "number action"],
     ]),
@@ -133,7 +133,7 @@ function queueCard(app, lock) {
       ["Mode", (waiter) => requestMode(waiter, lock), "fit"],
       waiters.some(isSet) && ["Asked for", ({ setSize }) => count(setSize || 1, "lock"), "number"],
       ["Since", (waiter) => startTime(app, waiter), "number"],
-      ["Waiting for", ({ waitedFor }) => duration(waitedFor), "number"],
+      ["Waiting for", elapsed, "number"],
     ]),
     controls,
   );

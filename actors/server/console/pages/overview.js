@@ -4,7 +4,7 @@
 
 import { call } from "../api.js";
 import { h } from "../dom.js";
-import { count, duration, number, seconds } from "../format.js";
+import { count, duration, elapsed, number, seconds } from "../format.js";
 import { searchJobs } from "../jobsearch.js";
 import { href } from "../route.js";
 import { chart } from "../ui/chart.js";
@@ -166,7 +166,7 @@ function rootsCard({ roots, rootCount, truncated }) {
     return (root) => (root.waitingFor ? none() : cell(root));
   };
   const heldFor = ({ holder, minHold }) => {
-    if (holder) return duration(holder.heldFor);
+    if (holder) return elapsed(holder);
     return minHold ? `${duration(minHold.remaining)} more` : none();
   };
   const chain = ({ chainLength, chainStart }) => {

@@ -7,7 +7,7 @@
 // (N11).
 
 import { h } from "../dom.js";
-import { count, duration, number, startTime } from "../format.js";
+import { count, duration, elapsed, number, startTime } from "../format.js";
 import { href } from "../route.js";
 import { icon } from "./components.js";
 import { graph, lockNode, sessionNode, textNode } from "./graph.js";
@@ -109,10 +109,10 @@ function describeRoot(app, root) {
   if (lock.minHold) {
     return { text: [lockLink(lock.name), ` is under a minimum hold for another ${duration(lock.minHold.remaining)}.`] };
   }
-  const { session, lease, heldFor } = holder;
+  const { session, lease } = holder;
   const text = [
     h("strong", {}, sessionOnHost(session)),
-    [" has held ", lockLink(lease.lock), ` for ${duration(heldFor)}, since ${startTime(app, holder)}.`],
+    [" has held ", lockLink(lease.lock), ` for ${elapsed(holder)}, since ${startTime(app, holder)}.`],
     lease.revoked && ` The lease is revoked, and expires in ${duration(lease.remaining)}.`,
     cycle && " It is itself waiting behind that lock, through a nested job. The service does not break such a cycle.",
   ];
@@ -140,25 +140,26 @@ export function chainGraph(self, contended, chain) {
       return;
     }
     if (!owners.has(session.id)) {
-      const detail = `held ${duration(holder?.heldFor)}`;
+      const detail = `held ${elapsed(holder ?? {})}`;
       nodes.set(session.id, sessionNode(session, { via: "held by", detail, tone: "root", tag: "Root blocker" }));
       return;
     }
     const waiter = waiters.get(session.id);
-    const detail = waiter ? waiter.waitedFor && `waiting ${duration(waiter.waitedFor)}` : "has a nested job";
+    const detail = waiter ? waiter.waitedFor && `waiting ${elapsed(waiter)}` : "has a nested job";
     const style = session.id === self.id ? { tone: "self", tag: "This session" } : {};
     nodes.set(session.id, sessionNode(session, { via: "held by", detail, ...style }));
   };
 
   let ownLease;
   for (const lock of contended.slice(0, maxBranches)) {
-    const [{ session, waitedFor }] = lock.waiters;
+    const [first] = lock.waiters;
+    const { session } = first;
     const id = `queue ${lock.name}`;
     if (lock.waiterCount > 1) {
       const link = toLock(lock, count(lock.waiterCount, "waiter"));
       nodes.set(id, textNode("", link));
     } else {
-      nodes.set(id, sessionNode(session, { detail: `waiting ${duration(waitedFor)}` }));
+      nodes.set(id, sessionNode(session, { detail: `waiting ${elapsed(first)}` }));
     }
     const held = `held ${lock.name}`; // a semaphore may occur again further down
     nodes.set(held, lockNode(lock.name));
@@ -169,15 +170,16 @@ export function chainGraph(self, contended, chain) {
 
   for (const link of links) {
     if (link.parentId) {
-      const { session, waitedFor } = link.waiter;
-      const detail = `waiting ${duration(waitedFor)}`;
+      const { session } = link.waiter;
+      const detail = `waiting ${elapsed(link.waiter)}`;
       nodes.set(session.id, sessionNode(session, { via: "runs", detail, tag: "Nested" }));
       edges.push([link.parentId, session.id]);
     }
     const writers = writersAhead(link).slice(0, maxBranches);
-    for (const { session, waitedFor } of writers) {
+    for (const writer of writers) {
+      const { session } = writer;
       const id = `ahead ${session.id}`;
-      nodes.set(id, sessionNode(session, { via: "behind", detail: `waiting ${duration(waitedFor)}` }));
+      nodes.set(id, sessionNode(session, { via: "behind", detail: `waiting ${elapsed(writer)}` }));
       edges.push([link.waiter.session.id, id], [id, lockID(link.lock)]);
     }
     if (!writers.length) edges.push([link.waiter.session.id, lockID(link.lock)]);

@@ -2,7 +2,7 @@
 
 import { call } from "../api.js";
 import { h } from "../dom.js";
-import { count, duration, enumText, number, percent } from "../format.js";
+import { count, duration, elapsed, enumText, number, percent } from "../format.js";
 import { href } from "../route.js";
 import { badge, icon, message, muted, none, note, table } from "./components.js";
 import { awaitedLink, host, lockLink, metadata, name, pastSessionLink, sessionLink } from "./names.js";
@@ -154,7 +154,7 @@ export function lockTable(locks) {
     ["Host", ifOwned((lock) => host(owner(lock)))],
     ["Metadata", ifOwned((lock) => metadata(owner(lock))), "optional"],
     ["Token", ifOwned((lock) => (lock.holders[0]?.lease ?? lock.minHold).token), "number"],
-    ["Held for", ({ holders }) => (holders.length > 0 ? duration(holders[0].heldFor) : none()), "number"],
+    ["Held for", ({ holders }) => (holders.length > 0 ? elapsed(holders[0]) : none()), "number"],
     ["Queue", (lock) => (lock.waiterCount ? badge("waiting", number(lock.waiterCount)) : none()), "number"],
   ]);
 }

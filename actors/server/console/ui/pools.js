@@ -2,7 +2,7 @@
 // must never be tested for truth.
 
 import { h } from "../dom.js";
-import { enumText, number, printable, shellQuote, timeBefore } from "../format.js";
+import { enumText, number, orEarlier, printable, shellQuote, timeBefore } from "../format.js";
 import { badge } from "./components.js";
 import { lockLink, name } from "./names.js";
 
@@ -53,7 +53,7 @@ export function resumeHint(lock) {
 
 /** Returns sentences that say who stored the size of a lock, and what follows from it. */
 export function describeSize(app, lock) {
-  const time = timeBefore(app, lock.resizedAgo);
+  const time = orEarlier(timeBefore(app, lock.resizedAgo), lock.sizeMayBeOlder);
   const resize = [resizer(lock.resizedBy), resizeAction(lock.name, lock.size), ` at ${time}. `];
   if (isPaused(lock)) return [resize, "No job gets a slot. ", resumeHint(lock.name)];
   return [resize, lock.limit > 0 && `That replaces the limit of ${number(lock.limit)} that its jobs ask for.`];
