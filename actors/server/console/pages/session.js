@@ -4,21 +4,23 @@
 
 import { call, ignore, isAdmin } from "../api.js";
 import { h } from "../dom.js";
-import { count, duration, enumText, number } from "../format.js";
-import { searchJobs } from "../jobsearch.js";
+import { count, duration, elapsed, enumText, number, timeOfDay } from "../format.js";
 import { apiKey } from "../key.js";
 import { href, required, utcTime, wholeNumber } from "../route.js";
+import { findRun, searchRun } from "../runsearch.js";
 import { chainGraph, rootCallout } from "../ui/chain.js";
 import { badge, card, columns, facts, heading, muted, none, note, table } from "../ui/components.js";
 import { jobLink, jobNameOf, runText, searchNotes } from "../ui/jobs.js";
 import { awaitedLocks, paged, revokedMark, sessionState } from "../ui/lists.js";
-import { fullName, host, lockLink, name, sessionLink } from "../ui/names.js";
+import { fullName, host, lockLink, lockList, name, sessionLink } from "../ui/names.js";
 import { outcomeBadge } from "../ui/outcomes.js";
 import { isQueuePaused, requestMode } from "../ui/pools.js";
 import { allProblems, loadProblems, problemsCard } from "../ui/problems.js";
 import { revokeLeaseButton, revokeSessionButton } from "../ui/revoke.js";
 import { skipsCard } from "../ui/skips.js";
 import { fullPage } from "../ui/states.js";
+
+const maxListedLocks = 20;
 
 export const section = "sessions";
 
@@ -32,8 +34,6 @@ export function title(app, data) {
 // The open session that this page showed last. Its name and lock lead to its outcome once it ends.
 // It is stored with the API key, because the tab's next user may have other roles.
 let lastOpen;
-
-const findRun = (search, id) => search?.answer?.runs.find(({ session }) => session.id === id);
 
 export async function load({ id: sessionId, lock, job, from, to }) {
   const key = apiKey();
@@ -62,9 +62,8 @@ export async function load({ id: sessionId, lock, job, from, to }) {
   const outcome = records.find((record) => record.outcome)?.outcome;
   const jobName = ended?.name ?? job;
   if (denial && !jobName) throw denial;
-  const hasEnded = (search) => findRun(search, sessionId)?.ended;
-  const jobSearch = jobName && searchJobs({ text: jobName, from, to }, hasEnded);
-  return { ended, jobSearch, isHidden: Boolean(denial), outcome, lock, intervals, problems };
+  const found = jobName && (await searchRun(sessionId, { text: jobName, from, to }));
+  return { ...found, ended, isHidden: Boolean(denial), outcome, lock, intervals, problems };
 }
 
 async function findInTimeline(lock, sessionId) {
@@ -84,7 +83,8 @@ export function view(app, data) {
       ? note("This session is open, but it no longer holds or awaits any of your locks.")
       : note("This session is not open. It was closed or has expired.");
     const job = jobLink(jobNameOf(ended), app.params);
-    const details = card("Details", null, explanation, facts([["Job", job], ...sessionFacts(ended)]));
+    const pairs = [["Job", job], ...(run ? runFacts(run, data.locks) : []), ...sessionFacts(ended)];
+    const details = card("Details", null, explanation, facts(pairs));
     const reported = data.outcome ? outcomeBadge(data.outcome) : badge("neutral", data.isHidden ? "open" : "ended");
     const status = run?.ended ? runText(run) : reported;
     return [
@@ -94,7 +94,9 @@ export function view(app, data) {
   }
   if (!session) {
     const summary = data.isHidden ? "This session is outside your prefixes" : "This session is not open";
-    const text = !data.isHidden && h("p", {}, "It was closed, has expired or never existed.");
+    // A link with a job's name was made for a real session, which may be older than the history.
+    const reason = data.jobSearch ? "It was closed or has expired." : "It was closed, has expired or never existed.";
+    const text = !data.isHidden && h("p", {}, reason);
     return fullPage("session", summary, text, data.jobSearch && searchNotes(data.jobSearch));
   }
   const isWaiting = chain.links.length > 0;
@@ -131,10 +133,19 @@ const blockedCard = (blocked, truncated) =>
       ["Host", ({ waiter }) => host(waiter.session)],
       ["Waiting for", ({ lock }) => lockLink(lock)],
       ["Held by", ({ holder }) => sessionLink(holder)],
-      ["Waited", ({ waiter }) => duration(waiter.waitedFor), "number"],
+      ["Waited", ({ waiter }) => elapsed(waiter), "number"],
     ]),
     truncated && note("There are too many to list them all. Open a blocked session to see what it blocks."),
   );
+
+// Only the history has all the locks of a run. The run itself names one.
+const runFacts = ({ started, ended, waited, worked, lock }, locks) => [
+  locks?.length > 0 ? ["Locks", lockList(locks, maxListedLocks)] : lock && ["Locks include", lockLink(lock)],
+  started && ["Started", timeOfDay(started)],
+  ended && ["Ended", timeOfDay(ended)],
+  waited && ["Waited", duration(waited)],
+  worked && ["Worked", duration(worked)],
+];
 
 const sessionFacts = (info) => [
   ["Host", host(info)],
