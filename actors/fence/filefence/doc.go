@@ -19,6 +19,9 @@
 // A crash between recording the token and the rename leaves the old output with the new token. That
 // is safe: older tokens are rejected, and the holder or its successor can publish again.
 //
+// The hidden directory is created so that only accounts that may write to the root can change it.
+// The modes of a name's parents below the root do not protect its versions.
+//
 // Network and FUSE file systems do not guarantee the necessary behavior of flock, rename and fsync.
 // Known types are refused on Linux, macOS and FreeBSD. Everything below the root must be on one
 // file system, and all publishers of a path must use the same root.

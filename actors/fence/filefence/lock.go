@@ -58,8 +58,8 @@ func tryLock(path string) (l *flock.Flock, ok bool, err error) {
 	if !slices.Contains(supportedSystems, runtime.GOOS) {
 		return nil, false, &fs.PathError{Op: "flock", Path: path, Err: errors.ErrUnsupported}
 	}
-	// Jobs of several users may publish to one root, so only the umask restricts the file.
-	l = flock.New(path, flock.SetFlag(os.O_RDWR|os.O_CREATE), flock.SetPermissions(0o666))
+	// Jobs of several users may publish to one root, and each opens the file for writing.
+	l = flock.New(path, flock.SetFlag(os.O_RDWR|os.O_CREATE), flock.SetPermissions(createMode(path, 0o666)))
 	ok, err = l.TryLock()
 	for errors.Is(err, syscall.EINTR) { // package flock does not retry after a signal
 		ok, err = l.TryLock()
