@@ -69,23 +69,33 @@ func TestLiteralsMatchParameters(t *testing.T) {
 	})
 }
 
-// documentedConversion returns the statement of the reference that begins with prefix.
+// documentedConversion returns the statement of the reference that begins with prefix. It ends
+// before the next comment or with the code block.
 func (h *harness) documentedConversion(prefix string) string {
 	text, err := os.ReadFile("../../../../docs/reference/ledger.md")
 	h.check(err)
-	return regexp.MustCompile("(?s)" + regexp.QuoteMeta(prefix) + ".*?;").FindString(string(text))
+	match := regexp.MustCompile("(?s)(" + regexp.QuoteMeta(prefix) + ".*?;)\n[-`]").FindSubmatch(text)
+	if match == nil {
+		h.Fatalf("the reference has no statement that begins with %q", prefix)
+	}
+	return string(match[1])
 }
 
-func TestLatin1ConnectionIsRefused(t *testing.T) {
-	h := newHarness(t, postgres)
-	h.exec("CREATE DATABASE latin1 ENCODING 'LATIN1' TEMPLATE template0")
-	open := func(options string) (*sql.DB, sqlfence.Ledger) {
-		db, err := sql.Open("pgx", strings.Replace(h.dsn(h.location), "/postgres?", "/latin1?"+options, 1))
+// createEncodedDatabase creates a PostgreSQL database, and returns a function that connects to it.
+// The options of a connection must be empty or end in "&".
+func (h *harness) createEncodedDatabase(encoding string) func(options string) (*sql.DB, sqlfence.Ledger) {
+	h.exec(fmt.Sprintf("CREATE DATABASE %s ENCODING '%s' LOCALE 'C' TEMPLATE template0", h.table, encoding))
+	return func(options string) (*sql.DB, sqlfence.Ledger) {
+		db, err := sql.Open("pgx", strings.Replace(h.dsn(h.location), "/postgres?", "/"+h.table+"?"+options, 1))
 		h.check(err)
 		h.Cleanup(func() { db.Close() })
 		return db, sqlfence.NewLedger(db, h.dialect)
 	}
-	db, latin1 := open("")
+}
+
+func TestLatin1ConnectionIsRefused(t *testing.T) {
+	h := newHarness(t, postgres)
+	_, latin1 := h.createEncodedDatabase("LATIN1")("")
 	h.check(latin1.CreateSchema(h.ctx))
 	tokens := map[string]fence.Token{"Genève": 1}
 	_, err := latin1.Commit(h.ctx, "Zürich", "mon", tokens, h.mustNotRun)
@@ -97,24 +107,74 @@ func TestLatin1ConnectionIsRefused(t *testing.T) {
 	h.wantError(err, fence.ErrInvalid)
 	_, err = latin1.Commit(h.ctx, "Bern", "mon", tokens, noop)
 	h.check(err)
+}
 
-	// Earlier versions wrote such rows. LATIN1 cannot hold the last name, so no other client uses it.
-	for _, job := range []string{"Zürich", "Köln", "Łódź"} {
-		_, err = db.Exec("INSERT INTO lkactor_ledger VALUES ($1, 'mon', now(), $2)", job, `["Genève"]`)
-		h.check(err)
-	}
-	db, utf8 := open("client_encoding=UTF8&")
-	for _, job := range []string{"Köln", "«café»"} { // which must not be converted again
-		_, err = utf8.Commit(h.ctx, job, "mon", tokens, noop)
-		h.check(err)
-	}
-	for range 2 {
-		_, err = db.Exec(h.documentedConversion("WITH converted"))
-		h.check(err)
-	}
-	for _, job := range []string{"Zürich", "Bern", "Köln", "«café»"} {
-		_, err = utf8.Commit(h.ctx, job, "mon", tokens, h.mustNotRun)
-		h.check(err)
+func TestDocumentedConversionOnPostgreSQL(t *testing.T) {
+	for _, test := range []struct {
+		database, client string
+		names            []string // written by a converting connection
+		correct          []string // written by a UTF-8 connection, although some look converted
+		foreign          string   // a name that the database cannot hold, so no other client uses it
+	}{
+		{"LATIN1", "LATIN1", []string{"Zürich", "Ávila"}, []string{"«café»", "É»", "À«", "í°°"}, "Łódź"},
+		{"LATIN2", "LATIN2", []string{"Łódź", "Plzeň"}, []string{"PÓŁNOC", "Győr"}, "Genève"},
+		{"LATIN9", "LATIN9", []string{"cœur", "5 €", "Šiauliai"}, []string{"«Œuvre»", "É»"}, "½"},
+		{"WIN1252", "WIN1252", []string{"Ávila", "5 €", "„Öl“"}, []string{"CAFÉ’S", "é…”"}, "Łódź"},
+		{"UTF8", "LATIN1", []string{"Zürich", "Łódź"}, []string{"«café»", "東京"}, "unused"},
+	} {
+		t.Run(test.database, func(t *testing.T) {
+			h := newHarness(t, postgres)
+			open := h.createEncodedDatabase(test.database)
+			converting, _ := open("client_encoding=" + test.client + "&")
+			db, ledger := open("client_encoding=UTF8&")
+			h.check(ledger.CreateSchema(h.ctx))
+
+			type record struct{ job, value, lock string }
+			var done []record
+			insert := func(r record) {
+				_, err := converting.Exec("INSERT INTO lkactor_ledger VALUES ($1, $2, now(), $3)",
+					r.job, r.value, `["`+r.lock+`"]`)
+				h.check(err)
+			}
+			commit := func(r record, fn callback) error {
+				_, err := ledger.Commit(h.ctx, r.job, r.value, map[string]fence.Token{r.lock: 1}, fn)
+				return err
+			}
+			insert(record{test.foreign, "mon", "lock"})
+			for i, name := range test.names {
+				done = append(done, record{name, "mon", "lock"}, record{"job", name, "lock"},
+					record{"job", fmt.Sprint(i), name}, record{name, name, name})
+			}
+			for _, r := range done {
+				insert(r)
+			}
+			h.check(commit(done[0], noop)) // work that has already been repeated
+			for _, name := range append(test.correct, "Bern") {
+				r := record{name, "mon", "lock"}
+				h.check(commit(r, noop))
+				done = append(done, r)
+			}
+			_, err := converting.Exec("INSERT INTO lkactor_ledger VALUES ($1, 'unfinished', NULL, NULL)", test.names[0])
+			h.check(err)
+
+			statement := h.documentedConversion("-- PostgreSQL")
+			if test.client != test.database {
+				statement = strings.Replace(statement, "getdatabaseencoding()", "'"+test.client+"'", 1)
+			}
+			for range 2 {
+				_, err := db.Exec(statement)
+				h.check(err)
+				for _, r := range done {
+					h.check(commit(r, h.mustNotRun))
+				}
+				h.wantError(commit(record{test.names[0], "unfinished", "lock"}, h.mustNotRun), sqlfence.ErrTxEnded)
+				var rows int
+				h.check(db.QueryRow("SELECT count(*) FROM lkactor_ledger").Scan(&rows))
+				if want := len(done) + 2; rows != want { // with the foreign and the unfinished record
+					t.Errorf("the ledger has %d rows, want %d", rows, want)
+				}
+			}
+		})
 	}
 }
 
