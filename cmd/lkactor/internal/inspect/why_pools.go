@@ -62,7 +62,7 @@ func (t *waitTree) addSize(lock *pb.Lock, depth int) {
 		t.notePaused(lock.Name)
 	}
 	t.line(depth, "%s was %s %v ago %s",
-		escape.Terminal(lock.Name), change, cli.Rounded(lock.ResizedAgo), describeResize(lock))
+		escape.Terminal(lock.Name), change, cli.Age(lock.ResizedAgo, lock.GetSizeMayBeOlder()), describeResize(lock))
 }
 
 // notePaused records that the text mentions a paused pool.
