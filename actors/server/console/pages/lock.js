@@ -49,7 +49,7 @@ export function view(app, { lock, intervals, problems, chain }) {
   const hasTimeline = intervals.length > 0 || lock.holderCount > 0 || lock.waiterCount > 0;
   // The first waiter need not have waited longest, because a job with several locks may have waited
   // in other queues before this one (N15).
-  const longestWait = Math.max(...lock.waiters.map(({ waitedFor }) => seconds(waitedFor)));
+  const [longestWait] = lock.waiters.toSorted((a, b) => seconds(b.waitedFor) - seconds(a.waitedFor));
   const slots = slotsOf(lock);
   return [
     heading(fullName(lock.name), {
@@ -63,7 +63,7 @@ export function view(app, { lock, intervals, problems, chain }) {
     tiles([
       { label: "Holders", value: number(lock.holderCount) + (slots === undefined ? "" : ` of ${number(slots)}`) },
       { label: "Waiters", value: number(lock.waiterCount) },
-      { label: "Longest wait", value: lock.waiterCount ? duration(longestWait) : "–" },
+      { label: "Longest wait", value: longestWait ? elapsed(longestWait) : "–" },
       { label: "Last token", value: lock.lastToken },
     ]),
     lock.holderCount > 0 && holdersCard(app, lock),

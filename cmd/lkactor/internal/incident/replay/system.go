@@ -7,8 +7,8 @@ import (
 )
 
 // newActorSystem returns an actor system whose registry has one bucket. Proto.Actor has 1,024 for
-// programs that spawn concurrently, but in a replay only the sequencer spawns actors, and would miss
-// the cache for each.
+// programs that spawn concurrently, but in a replay only the sequencer spawns actors, and would
+// miss the cache for each.
 func newActorSystem() *actor.ActorSystem {
 	system := cli.NewActorSystem()
 	registry := system.ProcessRegistry.LocalPIDs
