@@ -56,10 +56,10 @@ func (j *graphJob) finish() {
 	j.expect("Run has succeeded", j.err == nil, j.graph == "done")
 }
 
-// verdict says whether the first attempt was the last, has counted, or was excused.
+// verdict says whether the first attempt was the last, has counted, or was free.
 func (j *graphJob) verdict() string {
 	if j.task.Done() {
 		return "done"
 	}
-	return map[int]string{0: "final", 1: "final", 2: "retried", 3: "excused"}[j.task.Attempts]
+	return map[int]string{0: "final", 1: "final", 2: "retried", 3: "free"}[j.task.Attempts]
 }

@@ -44,16 +44,16 @@ held       stop,succeeds  no    Succeeded    succeeded  -      nil              
 held       stop,succeeds  yes   Interrupted  canceled   runs   NotRecorded                    130  final    -
 held       stop,fails     any   Canceled     canceled   runs   work                           3    final    KeyboardInterrupt
 
-expired    succeeds       any   LeaseLost    lost       runs   LeaseLost                      79   excused  LeaseLostError
-expired    fails          any   LeaseLost    lost       runs   work,LeaseLost                 79   excused  ValueError
+expired    succeeds       any   LeaseLost    lost       runs   LeaseLost                      79   free     LeaseLostError
+expired    fails          any   LeaseLost    lost       runs   work,LeaseLost                 79   free     ValueError
 expired    panics         any   Panicked     panicked   runs   panic                          -    final    -
 expired    killed         any   -            lost       runs   -                              79   -        -
 expired    exit(0)        any   -            lost       runs   -                              -    -        SystemExit(1)
 expired    stop,succeeds  any   LeaseLost    lost       runs   LeaseLost                      79   final    -
 expired    stop,fails     any   LeaseLost    lost       runs   work,LeaseLost                 79   final    KeyboardInterrupt
 
-vanished   succeeds       any   LeaseLost    nothing    runs   LeaseLost                      79   excused  LeaseLostError
-vanished   fails          any   LeaseLost    nothing    runs   work,LeaseLost                 79   excused  ValueError
+vanished   succeeds       any   LeaseLost    nothing    runs   LeaseLost                      79   free     LeaseLostError
+vanished   fails          any   LeaseLost    nothing    runs   work,LeaseLost                 79   free     ValueError
 
 revoked    succeeds       any   Revoked      canceled   runs   LeaseLost,Revoked              79   final    LeaseLostError
 revoked    fails          any   Revoked      canceled   runs   work,LeaseLost,Revoked         79   final    ValueError
