@@ -41,6 +41,10 @@ func TestGroupDoesNotGetTheMaskOfAnACL(t *testing.T) {
 				t.Fatalf("found no token: %v", err)
 			}
 			wantPerm(t, tokens[0], test.want)
+			check(t, New(root).Directory(t.Context(), "s", 9, "made", func(dir string) error {
+				return os.WriteFile(filepath.Join(dir, "file"), nil, 0o666)
+			}))
+			wantPerm(t, filepath.Join(root, "made/file"), test.want)
 		})
 	}
 }
