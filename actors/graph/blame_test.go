@@ -53,11 +53,11 @@ func TestOutageThatOnlyTheWorkHasSeenRestartsTheRun(t *testing.T) {
 	locktest.Run(t, func(t *testing.T, env *locktest.Env) {
 		l := new(ledger)
 		var downloads, uploads atomic.Int32
-		upload := l.checkpoint("upload", func(context.Context, graph.Attempt) error {
-			if uploads.Add(1) == 1 {
-				return runs.Outage{Database: &l.Ledger}
-			}
-			return nil
+		upload := l.checkpoint("upload", func(ctx context.Context, _ graph.Attempt) error {
+			l.SetUnavailable(uploads.Add(1) == 1)
+			defer l.SetUnavailable(false)
+			_, err := l.Done(ctx, "other", "1")
+			return err
 		}, "download")
 		upload.Attempts = 1
 		g := night(task("download", counting(&downloads, sleep(1))), upload)
@@ -66,15 +66,17 @@ func TestOutageThatOnlyTheWorkHasSeenRestartsTheRun(t *testing.T) {
 	})
 }
 
-func TestServeOutlivesATaskThatReportsALostLead(t *testing.T) {
-	withShop(t, func(s *shop) {
-		s.submit("1")
-		s.breakWork("1 a", returning(client.ErrLeadLost))
-		drain := s.serve(graph.Service{}, s.task("a"))
-		s.after(time.Second, "")
-		s.wantStatus("1", "failed: a task has failed; a failed")
-		s.breakWork("1 a", nil)
-		s.after(time.Minute, "1 a")
-		s.check(drain())
-	})
+func TestServeRetriesATaskThatReportsALostLeadOrARevocation(t *testing.T) {
+	for _, err := range []error{client.ErrLeadLost, client.ErrRevoked, client.ErrSessionNotFound} {
+		withShop(t, func(s *shop) {
+			s.submit("1")
+			s.breakWork("1 a", returning(err))
+			drain := s.serve(graph.Service{}, s.task("a"))
+			s.after(time.Second, "")
+			s.wantStatus("1", "failed: a task has failed; a failed")
+			s.breakWork("1 a", nil)
+			s.after(time.Minute, "1 a")
+			s.check(drain())
+		})
+	}
 }

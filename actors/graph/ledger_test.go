@@ -2,6 +2,8 @@ package graph_test
 
 import (
 	"context"
+	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -29,28 +31,28 @@ func TestOtherLedgersAreRefusedBeforeAnyWork(t *testing.T) {
 }
 
 // This follows "A second database" in docs/reference/graph.md.
-func TestSecondDatabaseIsWrittenOnceAndRedone(t *testing.T) {
+func TestSecondDatabaseHasItsOutputOnceAfterACrashAndARedo(t *testing.T) {
 	withShop(t, func(s *shop) {
 		var second locktest.Ledger[int]
-		tokens := func(a graph.Attempt) map[string]client.Token {
-			return map[string]client.Token{"far": a.Lease("far").Token()}
-		}
+		var source string
+		var rows []string
 		crash := failing(1) // between the two records
 		load := func(ctx context.Context, a graph.Attempt) error {
-			_, err := second.Commit(ctx, "g/far", a.ID, tokens(a), func(int) error { return s.work("far")(ctx, a) })
-			if err != nil {
+			tokens := map[string]client.Token{a.Lease("far").Scope(): a.Lease("far").Token()}
+			if err := second.Undo(ctx, "g/far", a.ID, tokens, func(int) error { rows = nil; return nil }); err != nil {
 				return err
 			}
-			return crash(ctx, a)
-		}
-		undo := func(ctx context.Context, a graph.Attempt, _ *transaction) error {
-			return second.Undo(ctx, "g/far", a.ID, tokens(a), func(int) error { return s.work("undo far")(ctx, a) })
+			_, err := second.Commit(ctx, "g/far", a.ID, tokens, func(int) error { rows = append(rows, source); return nil })
+			return errors.Join(err, crash(ctx, a))
 		}
 		s.submit("1")
-		defer s.serve(graph.Service{}, graph.Task{Name: "far", Work: graph.Checkpoint(s.db, "far", load), Undo: graph.Undo(undo)})()
-		s.after(time.Minute, "1 far")
-		s.redo("1", "")
-		s.after(time.Minute, "1 undo far, 1 far")
+		for _, source = range []string{"first", "second", "third"} {
+			s.redo("1", "")
+			drain := s.serve(graph.Service{Backoff: time.Hour}, graph.Task{Name: "far", Work: graph.Checkpoint(s.db, "far", load)})
+			s.after(time.Second, "")
+			s.check(drain())
+			want(s.T, "rows", strings.Join(rows, " "), source)
+		}
 		s.wantEnds("1 failed, 1 done, 1 done")
 	})
 }
