@@ -52,15 +52,15 @@ func runService(h *harness, dir string) error {
 	sum, job := insert("night", "sum"), insert("job", "job")
 	sum.Name, sum.After, job.Name = "sum", []string{"load"}, "job"
 
-	err := actors.Lead(drain, quietSystem(), actors.Config{Logger: quiet}, h.election(replicaTTL), func(term context.Context, c *client.Client) error {
+	err := actors.Lead(drain, quietSystem(), actors.Config{Logger: quiet}, h.election(replicaTTL), func(serving context.Context, c *client.Client) error {
 		if err := os.WriteFile(filepath.Join(dir, "leader"), fmt.Append(nil, os.Getpid()), 0o600); err != nil {
 			return err
 		}
 		ended := make(chan error)
 		serve := func(name string, overlap int, tasks ...graph.Task) {
-			ended <- graph.RunsOf(l, h.table+name).Serve(context.WithoutCancel(term), c, graph.Service{
+			ended <- graph.RunsOf(l, h.table+name).Serve(context.WithoutCancel(serving), c, graph.Service{
 				Build:   func(context.Context, string) (graph.Graph, error) { return graph.Graph{Tasks: tasks}, nil },
-				Overlap: overlap, Backoff: 100 * time.Millisecond, WaitContext: term, Logger: quiet,
+				Overlap: overlap, Backoff: 100 * time.Millisecond, WaitContext: serving, Logger: quiet,
 			})
 		}
 		go serve("-nights", 0, load, sum)
