@@ -15,6 +15,7 @@ func TestRedoneBackfillGoesBeforeLaterDays(t *testing.T) {
 		s.release("1 a, 2 a", s.task("a"))
 		s.submit("3")
 		s.release("3 a", s.task("a"))
+		s.resume("1") // so it is not done when it is redone
 		for _, day := range []string{"1", "2", "3"} {
 			s.redo(day, "")
 		}

@@ -41,3 +41,12 @@ func TestLedger(t *testing.T) {
 		t.Errorf("got the rows %s, want %s", got, want)
 	}
 }
+
+func TestLedgerClearsOutputWithoutARecord(t *testing.T) {
+	l, calls := new(locktest.Ledger[int]), 0
+	tokens := map[string]fence.Token{"a": 1}
+	count := func(int) error { calls++; return nil }
+	if err := errors.Join(l.Undo(t.Context(), "job", "1", tokens, count), l.Tables(l).Clear(t.Context(), "job", "1", tokens, count)); err != nil || calls != 1 {
+		t.Errorf("got %v after %d calls, want only that of Clear", err, calls)
+	}
+}

@@ -125,10 +125,10 @@ func TestRemovedRecordOfAnEarlierReleaseProvesNothing(t *testing.T) {
 func TestAdmissionComparesTheTasks(t *testing.T) {
 	for today, fewerAndNew := range map[string][2]bool{
 		"a r?": {false, false}, "b=a r? j.": {false, false}, "a": {true, false}, "a r? b": {false, true},
-		"a r? s?": {false, false}, "a* r?": {true, true},
+		"a r? s?": {false, false}, "a* r?": {false, true}, "a r. b": {true, true},
 	} {
 		_, a, _ := admit(t, link(t, "a r? k.").Encode(nil), today, "", History{})
-		if [2]bool{a.HasFewer, a.HasNew} != fewerAndNew {
+		if [2]bool{len(a.Missing) > 0, a.HasNew} != fewerAndNew {
 			t.Errorf("%s: got %+v", today, a)
 		}
 	}
