@@ -36,6 +36,7 @@ func (h *harness) child(job string) *exec.Cmd {
 func runChild(args []string) {
 	jobs := map[string]func(*harness) error{
 		"die":         dieBeforeCommit,
+		"vanish":      commitForever,
 		"append":      appendRows,
 		"load":        loadDays,
 		"record-late": loadDaysAndRecordLate,
