@@ -155,3 +155,18 @@ func TestServiceOnPostgreSQL(t *testing.T) {
 	defer db.Close()
 	play(t, db, "", url)
 }
+
+func TestReplicaThatStartsInAnOutageWaits(t *testing.T) {
+	t.Parallel()
+	postgres := must(sqltest.Postgres())
+	defer postgres.Stop()
+	postgres.Halt(syscall.SIGINT)
+	d := deployment{t, "", sqltest.PostgresDSN(postgres.Addr), "", time.Now().In(zone).AddDate(0, 0, -2)}
+	cmd, _, await := d.start()
+	await("cannot take part in the election")
+	if err := postgres.Resume(); err != nil {
+		t.Fatal(err)
+	}
+	await(" done ")
+	d.drain(cmd)
+}
