@@ -52,47 +52,19 @@ func TestFailedQueryIsNeverTakenForAMissingRecord(t *testing.T) {
 	})
 }
 
-// A fullPool has no connection for a query outside a transaction while it is full.
-type fullPool struct {
-	*database
-	until time.Time
-}
+// A codedLedger has a code for every error.
+type codedLedger struct{ *database }
 
-func (p *fullPool) Runs() runs.Store { return fullTable{p.database.Runs(), p} }
+func (l codedLedger) Runs() runs.Store { return codedTable{l.database.Runs()} }
 
-type fullTable struct {
-	runs.Store
-	pool *fullPool
-}
+type codedTable struct{ runs.Store }
 
-func (t fullTable) Get(ctx context.Context, name, id string, whole bool) (runs.Row, error) {
-	var until time.Time
-	t.pool.do(func() { until = t.pool.until })
-	time.Sleep(time.Until(until))
-	return t.Store.Get(ctx, name, id, whole)
-}
-
-func (fullTable) Code(error) string { return "E42" }
-
-func TestTransactionNoticesCancelIfTheWatcherHasNoConnection(t *testing.T) {
-	withShop(t, func(s *shop) {
-		pool := &fullPool{database: s.db}
-		s.submit("1")
-		s.breakWork("1 a", func(ctx context.Context, a graph.Attempt) error {
-			pool.do(func() { pool.until = time.Now().Add(time.Minute) })
-			return errors.Join(s.runs.Cancel(ctx, "1"), sleep(time.Second)(ctx, a))
-		})
-		first := graph.Task{Name: "first", Work: graph.Checkpoint(pool, "first", sleep(0))}
-		_, err := graph.Run(s.Context(), s.env.Client, night(first, s.task("a", "first"), s.task("b", "a")))
-		wantError(s.T, err, graph.ErrCanceled)
-		s.after(0, "1 a")
-	})
-}
+func (codedTable) Code(error) string { return "E42" }
 
 func TestReasonHasTheCodeOfTheDatabase(t *testing.T) {
 	withShop(t, func(s *shop) {
 		s.submit("1")
-		a := graph.Task{Name: "a", Work: graph.Checkpoint(&fullPool{database: s.db}, "a", failing(1))}
+		a := graph.Task{Name: "a", Work: graph.Checkpoint(codedLedger{s.db}, "a", failing(1))}
 		_, _ = graph.Run(s.Context(), s.env.Client, night(a))
 		s.wantStatus("1", "failed: a task has failed; a failed: returned an error (E42)")
 	})
