@@ -37,6 +37,7 @@ func runChild(args []string) {
 	jobs := map[string]func(*harness) error{
 		"die":         dieBeforeCommit,
 		"vanish":      commitForever,
+		"crashing":    serveCrashingJob,
 		"append":      appendRows,
 		"load":        loadDays,
 		"record-late": loadDaysAndRecordLate,
