@@ -83,3 +83,57 @@ func TestWorkThatCrashesTheDatabaseBecomesEverRarer(t *testing.T) {
 		s.wantStatus("1", "done")
 	})
 }
+
+func TestSuspectPassesItsTurnOnOnceItHasARecord(t *testing.T) {
+	withShop(t, func(s *shop) {
+		s.submit("1", "2")
+		s.setCrashes("g", "1", 3)
+		s.setCrashes("g", "2", 3)
+		s.breakWork("1 b", sleep(time.Hour))
+		defer s.serve(graph.Service{Overlap: 2}, s.task("a"), s.task("b", "a"))()
+		s.after(time.Minute, "1 a, 2 a")
+	})
+}
+
+func TestRestoreCountsAsNoCrash(t *testing.T) {
+	withShop(t, func(s *shop) {
+		calls := 0
+		s.submit("1")
+		defer s.serve(graph.Service{}, s.commitOf("a", func(context.Context, graph.Attempt) error {
+			if calls++; calls <= 7 {
+				s.db.do(func() { clear(s.db.tokens) })
+			}
+			return nil
+		}))()
+		synctest.Sleep(time.Hour)
+		s.wantEnds("1 done")
+	})
+}
+
+func TestRunThatIsNoSuspectFreesNoTurn(t *testing.T) {
+	withShop(t, func(s *shop) {
+		s.submit("1", "2", "3")
+		s.setCrashes("g", "1", 3)
+		s.setCrashes("g", "2", 3)
+		s.breakWork("1 a", sleep(time.Minute))
+		defer s.serve(graph.Service{Overlap: 3}, graph.Task{Name: "a", Work: graph.Repeat(s.work("a"))})()
+		s.after(30*time.Second, "3 a")
+		s.after(time.Minute, "1 a, 2 a")
+	})
+}
+
+func TestOrdinaryFailureForgetsTheCrashes(t *testing.T) {
+	withShop(t, func(s *shop) {
+		s.submit("1")
+		s.setCrashes("g", "1", 3)
+		s.breakWork("1 a", failing(1))
+		defer s.serve(graph.Service{Backoff: time.Hour}, s.task("a"))()
+		synctest.Sleep(time.Minute)
+		s.wantStatus("1", "failed")
+		s.db.do(func() {
+			if crashes := s.db.runs[[2]string{"g", "1"}].Crashes; crashes != 0 {
+				s.Errorf("got %d crashes", crashes)
+			}
+		})
+	})
+}
