@@ -11,6 +11,7 @@ import (
 	"weak"
 
 	"github.com/leasekeeper/lkactor/actors/internal/runs"
+	"github.com/leasekeeper/lkactor/actors/internal/timing"
 )
 
 // This file looks after the connections of a *sql.DB.
@@ -56,7 +57,9 @@ func (l tables) Pool() *runs.Pool {
 // could otherwise lose against each task of a fan-out.
 func (l Ledger) write(ctx context.Context, fn func() error) (err error) {
 	if l.fence.dialect == SQLite {
-		return tables{l}.Pool().Work.Do(ctx, fn)
+		if pool := (tables{l}).Pool(); timing.LockWaits(ctx) != &pool.LockWaits { // or the caller has the turn
+			return pool.Work.Do(ctx, fn)
+		}
 	}
 	if err = fn(); err == nil {
 		l.fence.shared().hasWritten.Store(true)

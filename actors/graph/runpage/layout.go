@@ -1,7 +1,9 @@
 package runpage
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/leasekeeper/lkactor/actors/graph"
 )
@@ -9,14 +11,78 @@ import (
 // maxTasks limits the rows of the grid, and the tasks of each state on the page of a run.
 const maxTasks = 2000
 
-// byUrgency orders the states of tasks.
-var byUrgency = []graph.TaskState{graph.TaskFailed, graph.TaskBlocked, graph.TaskPending, graph.TaskDone}
+// maxIDRunes limits the heading of a column.
+const maxIDRunes = 16
+
+// These marks replace a state.
+const (
+	retrying = "retrying" // it has failed, and is being tried again
+	silent   = "silent"
+)
+
+// byUrgency orders the states and marks of tasks.
+var byUrgency = []graph.TaskState{graph.TaskFailed, retrying, graph.TaskWorking, graph.TaskBlocked, graph.TaskPending, graph.TaskDone}
+
+func markOfTask(t graph.TaskInfo) graph.TaskState {
+	if t.Failures > 0 && (t.State == graph.TaskWorking || t.State == graph.TaskPending) {
+		return retrying
+	}
+	return t.State
+}
+
+func markOf(run graph.RunInfo) graph.State {
+	switch {
+	case run.State != graph.RunBegun && run.State != graph.RunWanted:
+		return run.State
+	case run.Silent:
+		return silent
+	case run.Failures+run.Crashes+failuresOf(run).Count > 0:
+		return retrying
+	}
+	return run.State
+}
+
+func needsAttention(run graph.RunInfo) bool {
+	isStopping := run.State == graph.RunCanceled && !run.HeardAt.IsZero()
+	return isStopping || slices.Contains([]graph.State{graph.RunFailed, retrying, silent}, markOf(run))
+}
+
+// endOf shortens an ID to its end, which usually tells it from the others.
+func endOf(id string) string {
+	if runes := []rune(id); len(runes) > maxIDRunes {
+		return "…" + string(runes[len(runes)-maxIDRunes+1:])
+	}
+	return id
+}
+
+func times(n int) string {
+	if n == 1 {
+		return "once"
+	}
+	return fmt.Sprint(n, " times")
+}
+
+// countsOf returns a text such as "22 of 60 done, 1 failed", or "" if there are no runs.
+func countsOf(counts map[graph.State]int) string {
+	total, others := counts[graph.RunDone], []string{""}
+	for _, state := range states {
+		if n := counts[state]; n > 0 && state != graph.RunDone {
+			total += n
+			others = append(others, fmt.Sprint(n, " ", state))
+		}
+	}
+	if total == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%d of %d done%s", counts[graph.RunDone], total, strings.Join(others, ", "))
+}
 
 // A grid has a column for each run, and a row for each task of any of them.
 type grid struct {
-	Runs []graph.RunInfo
-	Rows []row
-	More int // the rows that were left out
+	Runs        []graph.RunInfo
+	Rows        []row
+	HasBackfill bool
+	More        int // the rows that were left out
 }
 
 type row struct {
@@ -29,6 +95,7 @@ func gridOf(runs []graph.RunInfo) grid {
 	g := grid{Runs: runs}
 	positions := map[string]int{}
 	for column, run := range runs {
+		g.HasBackfill = g.HasBackfill || run.Backfill
 		for _, t := range run.Tasks {
 			name := t.Name
 			if t.PartOf != "" {
@@ -41,8 +108,8 @@ func gridOf(runs []graph.RunInfo) grid {
 				g.Rows = append(g.Rows, row{name, make([]graph.TaskState, len(runs))})
 			}
 			cell := &g.Rows[position].Cells[column]
-			if *cell == "" || slices.Index(byUrgency, t.State) < slices.Index(byUrgency, *cell) {
-				*cell = t.State
+			if mark := markOfTask(t); *cell == "" || slices.Index(byUrgency, mark) < slices.Index(byUrgency, *cell) {
+				*cell = mark
 			}
 		}
 	}
@@ -60,10 +127,12 @@ type section struct {
 	More  int
 }
 
-func sectionOf(run graph.RunInfo, state graph.TaskState, limit int) section {
-	s := section{State: state}
+func failuresOf(run graph.RunInfo) section { return sectionOf(run, 3, graph.TaskFailed, retrying) }
+
+func sectionOf(run graph.RunInfo, limit int, marks ...graph.TaskState) section {
+	s := section{State: marks[0]}
 	for _, t := range run.Tasks {
-		if t.State == state {
+		if slices.Contains(marks, markOfTask(t)) {
 			s.Count++
 			if s.Count <= limit {
 				s.Tasks = append(s.Tasks, t)
@@ -76,7 +145,7 @@ func sectionOf(run graph.RunInfo, state graph.TaskState, limit int) section {
 
 func sectionsOf(run graph.RunInfo) (sections []section) {
 	for _, state := range byUrgency {
-		if s := sectionOf(run, state, maxTasks); s.Count > 0 {
+		if s := sectionOf(run, maxTasks, state); s.Count > 0 {
 			sections = append(sections, s)
 		}
 	}

@@ -1,10 +1,9 @@
-// Package runpage shows the runs of a graph in a browser: a grid of the latest runs and their tasks,
-// and for one run, its tasks with the reasons for their failures.
+// Package runpage shows the runs of a graph in a browser: a summary, a grid of the latest runs and
+// their tasks, and for one run, what is working and why anything has failed.
 package runpage
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/sha256"
 	_ "embed" // for the template and its style
@@ -14,16 +13,21 @@ import (
 	"log/slog"
 	"net/http"
 	"net/url"
-	"slices"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/fence"
 	"github.com/leasekeeper/lkactor/actors/graph"
+	tables "github.com/leasekeeper/lkactor/actors/internal/runs"
 )
 
 const (
-	gridRuns    = 20
-	alertRuns   = 5 // the failed runs above the grid
-	readTimeout = 30 * time.Second
+	// A grid is read again without its tasks after fullTimeout. Any reading ends after readTimeout,
+	// and is left behind after answerTimeout, because a driver may ignore its context.
+	fullTimeout   = 3 * time.Second
+	readTimeout   = 4500 * time.Millisecond
+	answerTimeout = 4800 * time.Millisecond
+
+	refreshSeconds = "30"
 )
 
 var (
@@ -33,11 +37,19 @@ var (
 	style string
 
 	page = template.Must(template.New("").Funcs(template.FuncMap{
-		"style":    func() template.CSS { return template.CSS(style) },
-		"when":     func(t time.Time) string { return t.Local().Format("2006-01-02 15:04:05 MST") },
-		"took":     func(r graph.RunInfo) time.Duration { return r.EndedAt.Sub(r.BegunAt).Round(100 * time.Millisecond) },
-		"sections": sectionsOf,
-		"failures": func(r graph.RunInfo) section { return sectionOf(r, graph.TaskFailed, 3) },
+		"states":         func() []graph.State { return states },
+		"now":            time.Now,
+		"style":          func() template.CSS { return template.CSS(style) },
+		"when":           func(t time.Time) string { return t.Local().Format("2006-01-02 15:04:05 MST") },
+		"took":           func(d time.Duration) time.Duration { return d.Round(100 * time.Millisecond) },
+		"age":            func(t time.Time) time.Duration { return max(time.Since(t), 0).Round(time.Second) },
+		"times":          times,
+		"short":          endOf,
+		"mark":           markOf,
+		"counts":         countsOf,
+		"sections":       sectionsOf,
+		"failures":       failuresOf,
+		"needsAttention": needsAttention,
 	}).Parse(pageText))
 
 	styleHash = sha256.Sum256([]byte(style))
@@ -57,19 +69,18 @@ func New(runs *graph.Runs) http.Handler {
 			http.Error(w, "this page is read-only", http.StatusMethodNotAllowed)
 			return
 		}
-		ctx, cancel := context.WithTimeout(r.Context(), readTimeout)
-		defer cancel()
-		v := view{Graph: runs.Name(), States: states, Now: time.Now()}
 		status := http.StatusOK
-		switch err := v.read(ctx, runs, r.URL.Query()); {
+		v, err := readInTime(r.Context(), runs, r.URL.Query())
+		switch {
 		case r.Context().Err() != nil:
 			return
 		case errors.Is(err, graph.ErrUnknownRun):
-			status, v.Problem = http.StatusNotFound, "No run with this ID was submitted."
-		case err != nil: // whose text could show the database's address or user
-			slog.ErrorContext(ctx, "the runs cannot be read", "graph", runs.Name(), "error", err)
-			status, v.Problem = http.StatusServiceUnavailable, "The runs cannot be read. The program's log has the cause."
+			status, v = http.StatusNotFound, view{Problem: "No run with this ID was submitted."}
+		case err != nil:
+			slog.ErrorContext(r.Context(), "the runs cannot be read", "graph", runs.Name(), "error", err)
+			status, v = http.StatusServiceUnavailable, view{Problem: "The runs cannot be read. " + causeOf(err)}
 		}
+		v.Graph = runs.Name()
 		var body bytes.Buffer
 		if err := page.Execute(&body, v); err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
@@ -78,55 +89,37 @@ func New(runs *graph.Runs) http.Handler {
 		w.Header().Set("Content-Type", "text/html; charset=utf-8")
 		w.Header().Set("Content-Security-Policy", policy)
 		w.Header().Set("Cache-Control", "no-store")
+		w.Header().Set("Refresh", refreshSeconds)
 		w.WriteHeader(status)
 		_, _ = body.WriteTo(w) // the browser has gone
 	})
 }
 
-// A view is what the template shows: a problem, one run, or a grid.
-type view struct {
-	Graph   string
-	States  []graph.State
-	Now     time.Time
-	Problem string
-
-	Run *graph.RunInfo
-
-	State      graph.State // by which the grid is filtered
-	Grid       grid
-	Older      string // the last ID of the grid, if older runs exist
-	Failed     []graph.RunInfo
-	MoreFailed bool
+func readInTime(ctx context.Context, runs *graph.Runs, query url.Values) (view, error) {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	var v view
+	result := make(chan error, 1)
+	go func() { result <- v.read(ctx, runs, query) }()
+	select {
+	case err := <-result:
+		return v, err
+	case <-time.After(answerTimeout):
+		return view{}, context.DeadlineExceeded
+	}
 }
 
-func (v *view) read(ctx context.Context, runs *graph.Runs, query url.Values) error {
-	if id := query.Get("run"); id != "" {
-		info, err := runs.Status(ctx, id)
-		v.Run = &info
-		if err != nil || info.State != graph.RunWanted {
-			return err
-		}
-		failed, err := runs.List(ctx, graph.Query{State: graph.RunFailed, Limit: alertRuns})
-		v.Failed = slices.DeleteFunc(failed, func(r graph.RunInfo) bool { return !r.HoldsUp || r.Backfill && !info.Backfill })
-		return err
+// causeOf has none of the text of err, which could show the database's address or user.
+func causeOf(err error) string {
+	switch {
+	case errors.Is(err, tables.ErrPoolFull):
+		return "All connections of this process's pool are in use."
+	case errors.Is(err, context.DeadlineExceeded):
+		return "The database has not answered in time."
+	case errors.Is(err, fence.ErrUnavailable):
+		return "The database is unavailable."
+	case errors.Is(err, tables.ErrNoTable):
+		return "The table lkactor_runs does not exist yet, or this role may not read it."
 	}
-	if state := graph.State(query.Get("state")); slices.Contains(states, state) {
-		v.State = state
-	}
-	latest, err := runs.List(ctx, graph.Query{State: v.State, Before: query.Get("before"), Limit: gridRuns + 1})
-	if len(latest) > gridRuns {
-		latest, v.Older = latest[:gridRuns], latest[gridRuns-1].ID
-	}
-	v.Grid = gridOf(latest)
-
-	// An old run that has failed can hold up all the latest ones.
-	failed, failedErr := runs.List(ctx, graph.Query{State: graph.RunFailed, Limit: alertRuns + 1})
-	for _, run := range latest {
-		isSame := func(other graph.RunInfo) bool { return other.ID == run.ID }
-		if run.State == graph.RunFailed && !slices.ContainsFunc(failed, isSame) { // it has lost records
-			failed = append(failed, run)
-		}
-	}
-	v.Failed, v.MoreFailed = failed[:min(len(failed), alertRuns)], len(failed) > alertRuns
-	return cmp.Or(err, failedErr)
+	return "The program's log has the cause."
 }

@@ -54,6 +54,10 @@ func serveRuns(t *testing.T, ids []string, failing string, parts []string, more 
 			}
 		},
 	}))
+	return servePage(t, runs)
+}
+
+func servePage(t *testing.T, runs *graph.Runs) string {
 	mux := http.NewServeMux()
 	mux.Handle("/ops/runs", runpage.New(runs))
 	server := httptest.NewServer(mux)
@@ -64,17 +68,18 @@ func serveRuns(t *testing.T, ids []string, failing string, parts []string, more 
 func TestRunsPageLeadsToTheReason(t *testing.T) {
 	t.Parallel()
 	var days []string
-	for i := range 25 {
-		days = append(days, time.Date(2026, 12, 14+i, 0, 0, 0, 0, time.UTC).Format(time.DateOnly))
+	for i := range 36 {
+		days = append(days, time.Date(2026, 12, 3+i, 0, 0, 0, 0, time.UTC).Format(time.DateOnly))
 	}
 	p := openConsole(t, serveRuns(t, days, "2027-01-06", []string{"berlin", "paris"}), "")
 	p.wantText(".alert", "2027-01-06: a task has failed", "orders/paris", "timed out", "due again", "Later runs wait")
-	p.wantCount("th a", 20)
+	p.wantCount("th a", 31)
 	p.wantCount("script", 0)
 	const want = "wanted failed done,  failed done,  done done,  blocked done"
 	if got := p.eval(`[...document.querySelectorAll("tr")].slice(1).map((r) => [...r.cells].slice(1, 4).map((c) => c.title).join(" ")).join(", ")`); got != want {
 		t.Errorf("the grid begins with %q, want %q", got, want)
 	}
+	p.wantText(".summary", "submitted: 34 of 36 done, 1 failed, 1 wanted", "oldest open: 2027-01-06", "last done")
 	p.audit("runs")
 
 	p.click("th a", "2027-01-07")
@@ -82,8 +87,11 @@ func TestRunsPageLeadsToTheReason(t *testing.T) {
 	p.wantText(".alert", "2027-01-06")
 	p.click("nav a", "All")
 	p.click("a", "Older runs")
-	p.awaitText("th a", "2026-12-18")
+	p.awaitText("th a", "2026-12-07")
 	p.wantCount("th a", 5)
+	p.audit("runs-paged")
+	p.click("a", "Newer runs")
+	p.awaitText("th a", "2027-01-07")
 	p.click(".alert a", "2027-01-06")
 	p.awaitText("h1", "failed")
 	p.wantText("main", "1 failed", "timed out", "blocked by orders/paris", "3 done")

@@ -38,6 +38,7 @@ func runChild(args []string) {
 		"die":         dieBeforeCommit,
 		"vanish":      commitForever,
 		"crashing":    serveCrashingJob,
+		"endless":     serveEndlessTask,
 		"append":      appendRows,
 		"load":        loadDays,
 		"record-late": loadDaysAndRecordLate,

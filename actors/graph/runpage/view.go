@@ -1,0 +1,121 @@
+package runpage
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/leasekeeper/lkactor/actors/graph"
+)
+
+const (
+	gridRuns  = 31
+	alertRuns = 5 // above the grid
+)
+
+// A view is what the template shows: a problem, one run, or a grid.
+type view struct {
+	Graph   string
+	Problem string
+
+	Run *graph.RunInfo
+
+	Summary      graph.Summary
+	Query        graph.Query
+	Grid         grid
+	Newer, Older string // the first and the last ID of the grid, if there are such runs
+
+	Alerts     []graph.RunInfo
+	MoreAlerts bool
+}
+
+func (v *view) read(ctx context.Context, runs *graph.Runs, query url.Values) (err error) {
+	if id := query.Get("run"); id != "" {
+		return v.readRun(ctx, runs, id)
+	}
+	v.Query = graph.Query{Before: query.Get("before"), Limit: gridRuns + 1}
+	if v.Query.Before == "" {
+		v.Query.After = query.Get("after")
+	}
+	if state := graph.State(query.Get("state")); slices.Contains(states, state) {
+		v.Query.State = state
+	}
+	deadline, _ := ctx.Deadline()
+	full, cancel := context.WithDeadline(ctx, deadline.Add(fullTimeout-readTimeout))
+	defer cancel()
+	if v.Summary, err = runs.Summary(full); err == nil {
+		err = v.readGrid(full, runs)
+	}
+	if err == nil || full.Err() == nil {
+		return err
+	}
+	v.Query.OmitTasks = true // the fan-outs may have millions of parts
+	return v.readGrid(ctx, runs)
+}
+
+func (v *view) readRun(ctx context.Context, runs *graph.Runs, id string) error {
+	info, err := runs.Status(ctx, id)
+	if trimmed := strings.TrimSpace(id); errors.Is(err, graph.ErrUnknownRun) && trimmed != id { // as after pasting
+		info, err = runs.Status(ctx, trimmed)
+	}
+	v.Run = &info
+	if err != nil || info.WaitsFor == "" {
+		return err
+	}
+	ahead, err := runs.Status(ctx, info.WaitsFor)
+	v.alert(ahead)
+	return err
+}
+
+func (v *view) readGrid(ctx context.Context, runs *graph.Runs) error {
+	shown, err := runs.List(ctx, v.Query)
+	if err == nil && v.Query.After != "" && len(shown) <= gridRuns {
+		v.Query.After = "" // the first page is always full
+		shown, err = runs.List(ctx, v.Query)
+	}
+	if err != nil {
+		return err
+	}
+	if v.Query.After != "" {
+		shown = shown[1:]
+	}
+	if v.Query.After != "" || len(shown) > gridRuns {
+		shown, v.Older = shown[:gridRuns], shown[gridRuns-1].ID
+	}
+	if v.Query.After+v.Query.Before != "" && len(shown) > 0 {
+		v.Newer = shown[0].ID
+	}
+	v.Grid = gridOf(shown)
+	if v.Query.State == graph.RunFailed {
+		v.Alerts = shown
+		return nil
+	}
+
+	// An old run can hold up all the latest ones.
+	failed, failedErr := runs.List(ctx, graph.Query{State: graph.RunFailed, Limit: alertRuns + 1, OmitTasks: v.Query.OmitTasks})
+	begun, begunErr := runs.List(ctx, graph.Query{State: graph.RunBegun, OmitTasks: true})
+	v.Alerts = nil
+	if oldest := v.Summary.Oldest; oldest != nil && oldest.Silent { // which explains all others
+		failed = slices.Insert(failed, 0, *oldest)
+	}
+	v.alert(slices.Concat(failed, shown, begun)...)
+	v.Alerts, v.MoreAlerts = v.Alerts[:min(len(v.Alerts), alertRuns)], len(v.Alerts) > alertRuns
+	return cmp.Or(failedErr, begunErr)
+}
+
+// alert adds the runs that need attention. Of two descriptions of a run, it keeps that with tasks.
+func (v *view) alert(runs ...graph.RunInfo) {
+	for _, run := range runs {
+		i := slices.IndexFunc(v.Alerts, func(other graph.RunInfo) bool { return other.ID == run.ID })
+		switch {
+		case !needsAttention(run):
+		case i < 0:
+			v.Alerts = append(v.Alerts, run)
+		case v.Alerts[i].Tasks == nil:
+			v.Alerts[i] = run
+		}
+	}
+}
