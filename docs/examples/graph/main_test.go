@@ -103,6 +103,9 @@ func play(t *testing.T, db *sql.DB, dir, url string) {
 	cmd, _, await = d.start()
 	await(" done ")
 	d.drain(cmd)
+	if out, err := d.command("-check").CombinedOutput(); err == nil && !d.isComplete(db) {
+		t.Errorf("the check has passed without yesterday: %s", out)
+	}
 
 	cmd, page, await := d.start()
 	must(db.Exec("UPDATE demo_refunds SET amount = 0 WHERE day = $1", d.day(0)))
@@ -124,6 +127,13 @@ func play(t *testing.T, db *sql.DB, dir, url string) {
 	}
 	d.drain(cmd)
 	d.wantWholeDays(db)
+	if out, err := d.command("-check").CombinedOutput(); err != nil && time.Now().In(zone).Format(time.DateOnly) == d.day(days) {
+		t.Errorf("%v: %s", err, out)
+	}
+}
+
+func (d deployment) isComplete(db *sql.DB) bool {
+	return db.QueryRow("SELECT 1 FROM demo_report WHERE day = $1", d.day(days-1)).Scan(new(int)) == nil
 }
 
 func (d deployment) wantWholeDays(db *sql.DB) {
