@@ -21,9 +21,9 @@ const (
 
 // A Query selects runs for [Runs.List].
 type Query struct {
-	// State, if not empty, selects by the stored state. RunFailed also selects a begun run that has
-	// failed before, or has a task whose last attempt has failed. A run that has lost records since
-	// it was done is selected by RunDone, but described as failed.
+	// State, if not empty, selects by the stored state. RunFailed also selects a begun or wanted
+	// run that has failed before, or has a task whose last attempt has failed. A run that has lost
+	// records since it was done is selected by RunDone, but described as failed.
 	State State
 
 	// One of these may be the ID of a run, for the page of the list that follows or precedes it.
@@ -68,7 +68,7 @@ func (rs *Runs) find(ctx context.Context, q Query) (rows []runs.Row, err error) 
 		step = -1
 	}
 	if q.State == RunFailed {
-		filter.States = []string{runs.Failed, runs.Begun}
+		filter.States, filter.HasReasons = []string{runs.Failed, runs.Begun, runs.Wanted}, true
 	} else if q.State != "" {
 		filter.States = []string{string(q.State)}
 	}
@@ -117,6 +117,11 @@ type Summary struct {
 	// Tasks.
 	Oldest *RunInfo
 
+	// Current has the runs that are begun or whose work has not returned, and the next one that is
+	// due, without their Tasks. Silent means that one of them is silent.
+	Current []RunInfo
+	Silent  bool
+
 	// LastDoneAt is when a run last ended as done, among the latest 10,000 of each queue.
 	LastDoneAt time.Time
 }
@@ -141,14 +146,22 @@ func (rs *Runs) Summary(ctx context.Context) (Summary, error) {
 			s.LastDoneAt = latest(s.LastDoneAt, t.LastEnd)
 		}
 	}
-	first, err := rs.first(ctx, time.Time{})
-	if err != nil || first.ID == "" {
-		return s, err
-	}
-	infos, err := rs.describeAll(ctx, []runs.Row{first}, false)
-	if err != nil {
+	first, firstErr := rs.first(ctx, time.Time{})
+	next, nextErr := rs.first(ctx, time.Now())
+	held, heldErr := rs.ledger.Runs().Held(ctx, rs.name)
+	current := slices.DeleteFunc(append(held, next), func(row runs.Row) bool {
+		return row.State != runs.Begun && !mayBeWorking(row) && row.ID != next.ID || row.ID == ""
+	})
+	slices.SortFunc(current, runs.Compare)
+	current = slices.CompactFunc(current, func(a, b runs.Row) bool { return a.ID == b.ID })
+	infos, err := rs.describeAll(ctx, append(current, first), false)
+	if err := cmp.Or(firstErr, nextErr, heldErr, err); err != nil {
 		return Summary{}, err
 	}
-	s.Oldest = &infos[0]
+	s.Current = infos[:len(current)]
+	s.Silent = slices.ContainsFunc(s.Current, func(info RunInfo) bool { return info.Silent })
+	if first.ID != "" {
+		s.Oldest = &infos[len(current)]
+	}
 	return s, nil
 }

@@ -50,3 +50,18 @@ func TestSlowDatabaseGetsMoreTimeAndAWarning(t *testing.T) {
 		}
 	})
 }
+
+func TestTaskOutlastsASilentCheck(t *testing.T) {
+	withShop(t, func(s *shop) {
+		first := graph.Task{Name: "first", Work: graph.Repeat(func(context.Context, graph.Attempt) error { return nil })}
+		hang := graph.Task{Name: "hang", Work: graph.Commit(s.db, "hang", func(context.Context, graph.Attempt, *transaction) error {
+			s.db.do(func() { s.db.hangsAt = s.db.queries + 1 })
+			return nil
+		})}
+		first.After = []string{"hang"}
+		ctx, cancel := context.WithTimeout(s.Context(), time.Minute)
+		defer cancel()
+		_, err := graph.Run(ctx, s.env.Client, night(hang, first))
+		s.check(err)
+	})
+}

@@ -36,6 +36,8 @@ func markOf(run graph.RunInfo) graph.State {
 		return run.State
 	case run.Silent:
 		return silent
+	case sectionOf(run, 0, graph.TaskFailed).Count > 0:
+		return graph.RunFailed
 	case run.Failures+run.Crashes+failuresOf(run).Count > 0:
 		return retrying
 	}

@@ -41,7 +41,7 @@ var (
 		"now":            time.Now,
 		"style":          func() template.CSS { return template.CSS(style) },
 		"when":           func(t time.Time) string { return t.Local().Format("2006-01-02 15:04:05 MST") },
-		"took":           func(d time.Duration) time.Duration { return d.Round(100 * time.Millisecond) },
+		"took":           func(d time.Duration) time.Duration { return d.Round(time.Millisecond) },
 		"age":            func(t time.Time) time.Duration { return max(time.Since(t), 0).Round(time.Second) },
 		"times":          times,
 		"short":          endOf,

@@ -1,7 +1,6 @@
 package runpage
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"net/url"
@@ -95,15 +94,11 @@ func (v *view) readGrid(ctx context.Context, runs *graph.Runs) error {
 	}
 
 	// An old run can hold up all the latest ones.
-	failed, failedErr := runs.List(ctx, graph.Query{State: graph.RunFailed, Limit: alertRuns + 1, OmitTasks: v.Query.OmitTasks})
-	begun, begunErr := runs.List(ctx, graph.Query{State: graph.RunBegun, OmitTasks: true})
+	failed, err := runs.List(ctx, graph.Query{State: graph.RunFailed, Limit: alertRuns + 1, OmitTasks: v.Query.OmitTasks})
 	v.Alerts = nil
-	if oldest := v.Summary.Oldest; oldest != nil && oldest.Silent { // which explains all others
-		failed = slices.Insert(failed, 0, *oldest)
-	}
-	v.alert(slices.Concat(failed, shown, begun)...)
+	v.alert(slices.Concat(v.Summary.Current, failed, shown)...)
 	v.Alerts, v.MoreAlerts = v.Alerts[:min(len(v.Alerts), alertRuns)], len(v.Alerts) > alertRuns
-	return cmp.Or(failedErr, begunErr)
+	return err
 }
 
 // alert adds the runs that need attention. Of two descriptions of a run, it keeps that with tasks.

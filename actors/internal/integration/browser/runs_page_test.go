@@ -72,7 +72,7 @@ func TestRunsPageLeadsToTheReason(t *testing.T) {
 		days = append(days, time.Date(2026, 12, 3+i, 0, 0, 0, 0, time.UTC).Format(time.DateOnly))
 	}
 	p := openConsole(t, serveRuns(t, days, "2027-01-06", []string{"berlin", "paris"}), "")
-	p.wantText(".alert", "2027-01-06: a task has failed", "orders/paris", "timed out", "due again", "Later runs wait")
+	p.wantText(".alert", "2027-01-06: a task has failed", "orders/paris", "timed out", "retry is due", "Later runs wait")
 	p.wantCount("th a", 31)
 	p.wantCount("script", 0)
 	const want = "wanted failed done,  failed done,  done done,  blocked done"
