@@ -14,7 +14,6 @@ import (
 func TestEmbeddedEngineGuide(t *testing.T) {
 	sh := newShell(t)
 	blocks := shellBlocks(sh, "docs/guides/embedding.md")
-	blocks = blocks[:blockWith(t, blocks, "./cluster")]
 	wantBlocks(t, blocks, 4, 3)
 
 	// The example is built first, because killing "go run" would leave it running.

@@ -32,7 +32,11 @@ func TestGuideShowsTheCode(t *testing.T) {
 	for _, name := range names {
 		examples.WriteString(indentation.ReplaceAllString(read(t, name), ""))
 	}
-	for _, document := range []string{"guides/graphs.md", "guides/job-actors.md", "guides/embedding.md", "guides/go.md"} {
+	documents := []string{
+		"guides/graphs.md", "guides/job-actors.md", "guides/go.md",
+		"guides/embedding.md", "guides/replicas.md", "guides/embedded-cluster.md",
+	}
+	for _, document := range documents {
 		for _, block := range goBlock.FindAllStringSubmatch(read(t, "../../"+document), -1) {
 			if document == "guides/go.md" && !strings.Contains(block[1], "job.Task") {
 				continue // only its example for actors is an excerpt
