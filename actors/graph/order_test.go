@@ -49,9 +49,9 @@ func (w slowWriter) Runs() runs.Store { return slowTable{w.database.Runs()} }
 
 type slowTable struct{ runs.Store }
 
-func (t slowTable) Put(ctx context.Context, name string, row runs.Row) (bool, error) {
+func (t slowTable) Put(ctx context.Context, name string, row *runs.Row, recorded ...string) (bool, error) {
 	time.Sleep(time.Minute)
-	return t.Store.Put(ctx, name, row)
+	return t.Store.Put(ctx, name, row, recorded...)
 }
 
 func TestNoRunBeginsWhileSeveralAreCanceledOrResumed(t *testing.T) {

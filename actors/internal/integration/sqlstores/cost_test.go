@@ -1,0 +1,63 @@
+//go:build integration
+
+package sqlstores
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/stdlib"
+
+	"github.com/leasekeeper/lkactor/actors/graph"
+)
+
+// The work has one request. Polls for runs, and looks at a run's row, follow the clock instead.
+func TestRequestsOfAServedRun(t *testing.T) {
+	h := newHarness(t, postgres)
+	addr, trips := h.startRelay()
+	config, err := pgx.ParseConfig(h.dsn(addr))
+	h.check(err)
+	h.db = stdlib.OpenDB(*config, stdlib.OptionShouldPing(func(context.Context, stdlib.ShouldPingParams) bool { return false }))
+	defer h.db.Close()
+	h.db.SetMaxOpenConns(1) // so that each statement is prepared once
+	l := h.ledger()
+	rs, task := graph.RunsOf(l, h.table), h.row(l, "a")
+	task.Name = "a"
+	ended := h.serve(rs, graph.Graph{Tasks: []graph.Task{task}}, 16)
+	h.complete(rs, ended, "warm")
+
+	const n = 320
+	before, began := trips.Load(), time.Now()
+	h.complete(rs, ended, numbered(n)...)
+	byClock := 50 + int64(time.Since(began).Seconds()*(5+2*16))
+	if got := trips.Load() - before; got > 11*n+byClock {
+		t.Errorf("%d runs have taken %d requests, of which up to %d follow the clock", n, got, byClock)
+	}
+}
+
+func TestRunEndsOnlyWithAllItsRecords(t *testing.T) {
+	forEachLevel(t, mainBackends, func(h *harness) {
+		l := h.ledger()
+		h.check(graph.RunsOf(l, h.table).Submit(h.ctx, "1"))
+		for i, name := range []string{h.table, h.table + ` "é?$1`} {
+			_, err := l.Commit(h.ctx, name, "1", h.slot(i), func(*sql.Tx) error { return nil })
+			h.check(err)
+		}
+		table := l.Tables(l).Runs()
+		row, err := table.Get(h.ctx, h.table, "1", false)
+		h.check(err)
+		var got []bool
+		for _, last := range []string{"missing", h.table + ` "é?$1`, h.table + ` "é?$1`} {
+			stored, err := table.Put(h.ctx, h.table, &row, h.table, last)
+			h.check(err)
+			got = append(got, stored)
+		}
+		if fmt.Sprint(got) != "[false true true]" {
+			h.Errorf("got %v", got)
+		}
+	})
+}
