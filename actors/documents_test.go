@@ -130,3 +130,21 @@ func TestRecipesRequireTheVariablesOfTheirLease(t *testing.T) {
 		}
 	}
 }
+
+// A new service needs the README, the guide, and the sections to which the guide links.
+func TestGraphGuideIsShortWithItsLinks(t *testing.T) {
+	guide := read(t, "docs/guides/graphs.md")
+	words := len(strings.Fields(read(t, "README.md") + guide))
+	for _, link := range regexp.MustCompile(`\]\(([^)#]+\.md)#?([^)]*)\)`).FindAllStringSubmatch(guide, -1) {
+		heading := regexp.MustCompile(`(?im)^## ` + strings.ReplaceAll(link[2], "-", " ") + `$`)
+		parts := heading.Split(read(t, path.Join("docs/guides", link[1])), 2)
+		if len(parts) != 2 {
+			t.Fatalf("the link %s names no section", link[0])
+		}
+		section, _, _ := strings.Cut(parts[1], "\n## ")
+		words += len(strings.Fields(section))
+	}
+	if t.Log(words, "words"); words >= 3500 {
+		t.Error("the limit is 3,500")
+	}
+}

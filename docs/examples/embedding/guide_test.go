@@ -33,7 +33,7 @@ func TestGuideShowsTheCode(t *testing.T) {
 		examples.WriteString(indentation.ReplaceAllString(read(t, name), ""))
 	}
 	documents := []string{
-		"guides/graphs.md", "guides/job-actors.md", "guides/go.md",
+		"start/concepts.md", "guides/graphs.md", "guides/job-actors.md", "guides/go.md",
 		"guides/embedding.md", "guides/replicas.md", "guides/embedded-cluster.md",
 	}
 	for _, document := range documents {
