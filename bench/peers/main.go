@@ -1,6 +1,7 @@
 //go:build linux
 
-// Peers compares lkactor with etcd. It is a separate module because it depends on etcd.
+// Peers compares lkactor with etcd, and its graphs with river. It is a separate module because it
+// depends on those.
 //
 // Both services run as server processes with their default settings and their data in TMPDIR, which
 // must be on a real disk. Each is reached over loopback through its own Go client. They alternate
@@ -8,7 +9,7 @@
 //
 // Usage:
 //
-//	go run -C bench/peers . [flags] throughput|failover|idle|wrapper
+//	go run -C bench/peers . [flags] throughput|failover|idle|wrapper|river
 //	go run -C bench/peers . [flags] fleet [SCENARIO...]
 //
 // The scenarios are herd, slow-failover, failover, tls-failover and overload.
@@ -33,7 +34,7 @@ import (
 )
 
 var (
-	rounds    = flag.Uint("rounds", 0, "number of rounds (default 5 for throughput and wrapper, 15 for failover, 3 for fleet)")
+	rounds    = flag.Uint("rounds", 0, "number of rounds (default 5 for throughput, wrapper and river, 15 for failover, 3 for fleet)")
 	duration  = flag.Duration("duration", 1500*time.Millisecond, "length of one throughput measurement")
 	pattern   = flag.String("row", "", "measure only the throughput or idle rows that match this `regexp`")
 	only      = flag.String("service", "", "run the fleet only on this `service`: lkactor or etcd")
@@ -104,11 +105,12 @@ func main() {
 			"idle":       idle,
 			"wrapper":    wrapper,
 			"fleet":      fleet,
+			"river":      compareWithRiver,
 		}
 		measure := benchmarks[flag.Arg(0)]
 		extraArgs := flag.NArg() > 1 && flag.Arg(0) != "fleet"
 		if measure == nil || extraArgs {
-			return nil, errors.New("usage: peers [flags] throughput|failover|idle|wrapper|fleet [SCENARIO...]")
+			return nil, errors.New("usage: peers [flags] throughput|failover|idle|wrapper|river|fleet [SCENARIO...]")
 		}
 		var err error
 		selected, err = regexp.Compile(*pattern)
@@ -122,7 +124,7 @@ func main() {
 			return nil, errors.New("-service must be lkactor or etcd")
 		}
 		binaries := pair[string]{binary, filepath.Join(os.TempDir(), "etcd")}
-		if *only != names[lkactor] {
+		if *only != names[lkactor] && flag.Arg(0) != "river" {
 			if err := harness.Build(".", "-o", binaries[etcd], "go.etcd.io/etcd/server/v3"); err != nil {
 				return nil, err
 			}

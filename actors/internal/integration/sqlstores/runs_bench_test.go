@@ -148,3 +148,32 @@ func BenchmarkLead(b *testing.B) {
 		}
 	})
 }
+
+// BenchmarkOperate reports the time of an operator's calls for each run.
+func BenchmarkOperate(b *testing.B) {
+	for _, n := range []int{30, 1500} {
+		b.Run(fmt.Sprint("runs=", n), func(b *testing.B) {
+			forEachService(b, func(b *testing.B, h *harness, _ *graph.Runs) {
+				took := map[string]time.Duration{}
+				measure := func(name string, call func() error) {
+					began := time.Now()
+					h.check(call())
+					took[name] += time.Since(began)
+				}
+				for round := 0; b.Loop(); round++ {
+					rs, ids := graph.RunsOf(h.ledger(), fmt.Sprint(h.table, "-", round)), numbered(n)
+					h.check(rs.Submit(h.ctx, ids...))
+					measure("Cancel", func() error { return rs.Cancel(h.ctx, ids...) })
+					measure("Resume", func() error { return rs.Resume(h.ctx, ids...) })
+					task := graph.Task{Name: "a", Work: graph.Commit(h.ledger(), rs.Name(), func(context.Context, graph.Attempt, *sql.Tx) error { return nil })}
+					h.complete(rs, h.serve(rs, graph.Graph{Tasks: []graph.Task{task}}, 8), ids...)
+					measure("Prune", func() error { return rs.Prune(h.ctx, time.Now()) })
+				}
+				b.ReportMetric(0, "ns/op")
+				for name, d := range took {
+					b.ReportMetric(d.Seconds()*1000/float64(n*b.N), "ms/"+name)
+				}
+			})
+		})
+	}
+}
