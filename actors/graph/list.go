@@ -113,6 +113,10 @@ func (rs *Runs) describeAll(ctx context.Context, rows []runs.Row, withTasks bool
 type Summary struct {
 	Submitted, Backfills map[State]int // the number of runs
 
+	// IsPartial means that a queue has 100,000 runs or more, so the number that are done is a lower
+	// bound.
+	IsPartial bool
+
 	// Oldest is the first run in the queues, which is neither done nor canceled, or nil. It has no
 	// Tasks.
 	Oldest *RunInfo
@@ -143,6 +147,7 @@ func (rs *Runs) Summary(ctx context.Context) (Summary, error) {
 			s.Submitted[State(t.State)] += t.Count
 		}
 		if t.State == runs.Done {
+			s.IsPartial = s.IsPartial || t.IsPartial
 			s.LastDoneAt = latest(s.LastDoneAt, t.LastEnd)
 		}
 	}
