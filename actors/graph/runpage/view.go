@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/leasekeeper/lkactor/actors/graph"
+	tables "github.com/leasekeeper/lkactor/actors/internal/runs"
 )
 
 const (
@@ -47,6 +48,8 @@ func (v *view) read(ctx context.Context, runs *graph.Runs, query url.Values) (er
 	defer cancel()
 	if v.Summary, err = runs.Summary(full); err == nil {
 		err = v.readGrid(full, runs)
+	} else if errors.Is(err, tables.ErrPoolFull) {
+		return err
 	}
 	if err == nil || full.Err() == nil {
 		return err
