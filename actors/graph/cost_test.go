@@ -2,6 +2,7 @@ package graph_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"testing"
@@ -118,5 +119,123 @@ func TestWitnessNoticesARestore(t *testing.T) {
 		g.Parallel = 1
 		_, err := graph.Run(s.Context(), s.env.Client, g)
 		s.check(err) // a record without its inputs would fail those
+	})
+}
+
+// Such a graph presents no token, so its claim must read it.
+func TestGraphWithoutRecordsNoticesANewerEngine(t *testing.T) {
+	withShop(t, func(s *shop) {
+		s.submit("1")
+		s.check(s.db.Present(s.Context(), "runs/g", client.Token(1)<<60))
+		drain := s.serve(graph.Service{}, graph.Task{Name: "a", Work: graph.Repeat(s.work("a"))})
+		s.after(time.Minute, "")
+		wantError(s.T, drain(), client.ErrStaleToken)
+	})
+}
+
+func TestSharedCheckAnswersNoLaterRequest(t *testing.T) {
+	withShop(t, func(s *shop) {
+		var backup contents
+		save := sync.OnceFunc(func() { backup = s.db.backup() })
+		restore := sync.OnceFunc(func() { s.db.restore(backup) })
+		g := s.join(20, func(context.Context, graph.Attempt) error { save(); return nil }, func(name string) graph.Task {
+			return graph.Task{Name: name, Work: graph.Repeat(func(context.Context, graph.Attempt) error {
+				if len(s.db.backup().records) < 20 {
+					s.Errorf("%s works without its inputs", name)
+				}
+				restore()
+				return nil
+			})}
+		})
+		g.Parallel = 1
+		_, err := graph.Run(s.Context(), s.env.Client, g)
+		s.check(err)
+	})
+}
+
+// The inputs of both tasks begin with the same one, but a restore takes only that of the second.
+func TestWitnessVouchesOnlyForTheSameInputs(t *testing.T) {
+	withShop(t, func(s *shop) {
+		var backup contents
+		var g graph.Graph
+		var common []string
+		for i := range 20 {
+			common = append(common, fmt.Sprint("in-", i))
+			g.Tasks = append(g.Tasks, s.commitOf(common[i], sleep(0)))
+		}
+		save := sync.OnceFunc(func() { backup = s.db.backup() })
+		restore := sync.OnceFunc(func() { s.db.do(func() { s.db.contents = backup.clone() }) })
+		first := s.commitOf("first", sleep(0))
+		late := s.commitOf("late", func(context.Context, graph.Attempt) error { save(); return nil })
+		second := s.commitOf("second", func(context.Context, graph.Attempt) error { restore(); return nil })
+		first.After, late.After, second.After = common, []string{"first"}, append([]string{"late"}, common...)
+		_, err := graph.Run(s.Context(), s.env.Client, night(append(g.Tasks, first, late, second)...))
+		s.check(err) // a record without its inputs would fail those
+	})
+}
+
+func TestKeptRowsDoNotPassARedo(t *testing.T) {
+	withShop(t, func(s *shop) {
+		s.submit("1", "2", "3", "4")
+		defer s.serve(graph.Service{Overlap: 1}, s.task("a"))()
+		s.after(1500*time.Millisecond, "1 a")
+		s.redo("1", "")
+		s.after(time.Minute, "2 a, 1 undo a, 1 a, 3 a, 4 a")
+	})
+}
+
+func TestFailedTaskIsNoWitness(t *testing.T) {
+	withShop(t, func(s *shop) {
+		calls := 0
+		g := s.join(20, sleep(0), func(name string) graph.Task {
+			return s.commitOf(name, func(context.Context, graph.Attempt) error {
+				if calls++; name == "after-0" {
+					return errors.New("no source")
+				}
+				return nil
+			})
+		})
+		g.Parallel = 1
+		if _, err := graph.Run(s.Context(), s.env.Client, g); err == nil || calls != 20 || len(s.db.backup().records) != 39 {
+			s.Errorf("got %v after %d calls", err, calls)
+		}
+	})
+}
+
+// A row that is submitted again has the revision 0 again, but another turn.
+func TestClaimKeepsTheTurnOfAResubmittedRun(t *testing.T) {
+	withShop(t, func(s *shop) {
+		backup := s.db.backup()
+		s.submit("x", "y", "1")
+		s.check(s.runs.Cancel(s.Context(), "x"))
+		s.check(s.runs.Cancel(s.Context(), "y"))
+		s.breakWork("1 a", panicking)
+		restore := sync.OnceFunc(func() { s.db.restore(backup); time.Sleep(time.Second); s.submit("1", "2") })
+		defer s.serve(graph.Service{Build: func(context.Context, string) (graph.Graph, error) {
+			restore()
+			return graph.Graph{Tasks: []graph.Task{s.task("a")}}, nil
+		}})()
+		synctest.Sleep(time.Minute)
+		s.wantStatus("1", "failed")
+		s.after(0, "")
+	})
+}
+
+func TestDeletedInputStopsTheTasksAfterAJoin(t *testing.T) {
+	withShop(t, func(s *shop) {
+		calls := 0
+		g := s.join(20, sleep(0), func(name string) graph.Task {
+			return s.commitOf(name, func(context.Context, graph.Attempt) error {
+				if calls++; calls == 3 {
+					s.db.do(func() { delete(s.db.records, [2]string{"g/before-3", "1"}) })
+				}
+				time.Sleep(300 * time.Millisecond)
+				return nil
+			})
+		})
+		g.Parallel = 1
+		if _, err := graph.Run(s.Context(), s.env.Client, g); err == nil || calls > 7 {
+			s.Errorf("got %v after %d calls", err, calls)
+		}
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/leasekeeper/lkactor/actors/graph/internal/plan"
 )
@@ -17,9 +18,11 @@ type inputChecks struct{ byKey sync.Map }
 
 // sharedInputs is what is known of the inputs that several tasks have.
 type sharedInputs struct {
-	// witness is one of the tasks that this round has recorded. Its record was committed after those
-	// of the inputs, so a restore that keeps it keeps them.
+	// witness is one of the tasks that this round has recorded. Its record was committed after
+	// those of the inputs, so a restore that keeps it keeps them.
 	witness atomic.Pointer[plan.Node]
+	// One task in each second still checks all inputs, because an operator can delete a record.
+	second atomic.Int64
 
 	// The tasks number their requests for a check. One that begins later answers them all.
 	asked, answered atomic.Int64
@@ -40,13 +43,15 @@ func (c *inputChecks) of(n *plan.Node) *sharedInputs {
 // toCheck returns the tasks whose records show that n has its inputs. A transaction must ask before
 // it begins, because it may not see a later witness.
 func (s *sharedInputs) toCheck(n *plan.Node) []*plan.Node {
-	if witness := s.witness.Load(); witness != nil {
+	now := time.Now().Unix()
+	if witness := s.witness.Load(); witness != nil && s.second.Swap(now) == now {
 		return []*plan.Node{witness}
 	}
 	return n.Inputs()
 }
 
-// require returns errChanged unless n has had its inputs since it made the request with this number.
+// require returns errChanged unless n has had its inputs since it made the request with this
+// number.
 func (s *sharedInputs) require(ctx context.Context, records reader, n *plan.Node, request int64) error {
 	if s.answered.Load() >= request {
 		return nil

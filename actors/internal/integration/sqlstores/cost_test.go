@@ -50,6 +50,11 @@ func TestRunEndsOnlyWithAllItsRecords(t *testing.T) {
 		table := l.Tables(l).Runs()
 		row, err := table.Get(h.ctx, h.table, "1", false)
 		h.check(err)
+		resubmitted := row
+		resubmitted.SubmittedAt = row.SubmittedAt.Add(time.Second)
+		if stored, err := table.Put(h.ctx, h.table, &resubmitted); stored || err != nil {
+			h.Errorf("got %v, %v for the row of another submission", stored, err)
+		}
 		var got []bool
 		for _, last := range []string{"missing", h.table + ` "é?$1`, h.table + ` "é?$1`} {
 			stored, err := table.Put(h.ctx, h.table, &row, h.table, last)
