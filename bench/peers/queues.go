@@ -102,6 +102,7 @@ type graphQueue struct {
 	db          *sql.DB
 	engine      *actors.Engine
 	runs        map[shape]*graph.Runs
+	ledger      sqlfence.Ledger
 	ended       chan error
 	submitted   int
 	committedAt atomic.Pointer[time.Time] // of the last task
@@ -127,12 +128,12 @@ func startGraphs(ctx context.Context, dsn string, shapes ...shape) (*graphQueue,
 		return nil, err
 	}
 	drain, stop := context.WithCancel(ctx)
-	q := &graphQueue{db: db, engine: engine, runs: map[shape]*graph.Runs{}, ended: make(chan error, 2*riverItems), stop: stop}
+	q := &graphQueue{db: db, ledger: ledger, engine: engine, runs: map[shape]*graph.Runs{}, ended: make(chan error, 2*riverItems), stop: stop}
 	for i, s := range shapes {
 		runs := graph.RunsOf(ledger, fmt.Sprint("graph-", i))
 		q.runs[s] = runs
 		service := graph.Service{
-			Build:   func(_ context.Context, id string) (graph.Graph, error) { return q.build(ledger, s, id), nil },
+			Build:   func(_ context.Context, id string) (graph.Graph, error) { return q.build(s, id), nil },
 			OnEnd:   func(e graph.Ended) { q.ended <- e.Err },
 			Overlap: queueWorkers, WaitContext: drain,
 		}
@@ -142,7 +143,7 @@ func startGraphs(ctx context.Context, dsn string, shapes ...shape) (*graphQueue,
 }
 
 // build gives each task a lock of its own.
-func (q *graphQueue) build(ledger sqlfence.Ledger, s shape, id string) graph.Graph {
+func (q *graphQueue) build(s shape, id string) graph.Graph {
 	insert := func(ctx context.Context, a graph.Attempt, tx *sql.Tx) error {
 		context.AfterFunc(ctx, func() { q.committedAt.Store(new(time.Now())) }) // ctx ends with the transaction
 		_, err := tx.ExecContext(ctx, insertOutput, a.ID)
@@ -150,7 +151,7 @@ func (q *graphQueue) build(ledger sqlfence.Ledger, s shape, id string) graph.Gra
 	}
 	g, join := graph.Graph{Parallel: queueWorkers}, graph.Task{Name: "join"}
 	for i := range s.before + s.after {
-		t := graph.Task{Name: fmt.Sprint(i), Work: graph.Commit(ledger, fmt.Sprint(id, "/", i), insert)}
+		t := graph.Task{Name: fmt.Sprint(i), Work: graph.Commit(q.ledger, fmt.Sprint(id, "/", i), insert)}
 		if i < s.before {
 			join.After = append(join.After, t.Name)
 		} else {
@@ -165,12 +166,21 @@ func (q *graphQueue) build(ledger sqlfence.Ledger, s shape, id string) graph.Gra
 }
 
 func (q *graphQueue) perform(ctx context.Context, runs int, s shape) error {
+	return q.submit(ctx, q.runs[s], runs)
+}
+
+// performFromElsewhere cannot wake the service, like another process.
+func (q *graphQueue) performFromElsewhere(ctx context.Context, s shape) error {
+	return q.submit(ctx, graph.RunsOf(q.ledger, q.runs[s].Name()), 1)
+}
+
+func (q *graphQueue) submit(ctx context.Context, to *graph.Runs, runs int) error {
 	var ids []string
 	for range runs {
 		q.submitted++
 		ids = append(ids, fmt.Sprint(q.submitted))
 	}
-	if err := q.runs[s].Submit(ctx, ids...); err != nil {
+	if err := to.Submit(ctx, ids...); err != nil {
 		return err
 	}
 	return awaitAll(ctx, q.ended, runs)

@@ -23,7 +23,7 @@ import (
 
 const (
 	riverItems    = 2000
-	latencyTrials = 40
+	latencyTrials = 20
 )
 
 // An expense is what some work has taken, in µs for each item.
@@ -69,11 +69,12 @@ func (m meter) measure(items int, work func() error) (expense, error) {
 	return expense{each(after - before), each(wall)}, errors.Join(beforeErr, err, afterErr)
 }
 
-// latency returns the median time of single items that arrive at an idle service, until their commit.
+// latency returns the median time of single items that arrive at an idle service, until their
+// commit.
 func latency(one func() error, committedAt func() time.Time) (expense, error) {
 	var micros []float64
 	for i := range latencyTrials {
-		time.Sleep(time.Duration(20+i) * time.Millisecond) // out of step with any poll
+		time.Sleep(time.Duration(20+200*i/latencyTrials) * time.Millisecond) // out of step with any poll
 		began := time.Now()
 		if err := one(); err != nil {
 			return expense{}, err
@@ -112,6 +113,7 @@ func compareWithRiver(ctx context.Context, _ pair[string]) (_ *report.Result, er
 	batch := func(items int, work func() error) func() (expense, error) {
 		return func() (expense, error) { return m.measure(items, work) }
 	}
+	committedAt := func() time.Time { return *ours.committedAt.Load() }
 	steps := []struct {
 		name    string
 		measure func() (expense, error)
@@ -121,7 +123,10 @@ func compareWithRiver(ctx context.Context, _ pair[string]) (_ *report.Result, er
 		{"tasks", batch(riverItems, func() error { return ours.perform(ctx, 1, wide) })},
 		{"one job", func() (expense, error) { return latency(func() error { return theirs.perform(ctx, 1) }, time.Now) }},
 		{"one run", func() (expense, error) {
-			return latency(func() error { return ours.perform(ctx, 1, single) }, func() time.Time { return *ours.committedAt.Load() })
+			return latency(func() error { return ours.perform(ctx, 1, single) }, committedAt)
+		}},
+		{"one run from elsewhere", func() (expense, error) {
+			return latency(func() error { return ours.performFromElsewhere(ctx, single) }, committedAt)
 		}},
 		{"small join", batch(1, func() error { return ours.perform(ctx, 1, small) })},
 		{"large join", batch(1, func() error { return ours.perform(ctx, 1, large) })},
@@ -158,7 +163,8 @@ func compareWithRiver(ctx context.Context, _ pair[string]) (_ *report.Result, er
 	add("Elapsed time for each such run", wall, "runs", "jobs")
 	add("CPU of a task in a run of 2,000", cpu, "tasks", "jobs")
 	add("Elapsed time for each such task", wall, "tasks", "jobs")
-	add("From a single submission to its commit", wall, "one run", "one job")
+	add("From `Submit` in the serving process to the commit", wall, "one run", "one job")
+	add("The same from another process, which the next poll finds", wall, "one run from elsewhere", "one job")
 	add("CPU for 2,000 tasks on each side of a join, against 200", cpu, "large join", "small join")
 	return r, nil
 }

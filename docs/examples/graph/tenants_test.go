@@ -28,7 +28,8 @@ func TestEachTenantHasARunOfItsOwn(t *testing.T) {
 	submit := func(ctx context.Context, a graph.Attempt, tx *sql.Tx) error {
 		return invoices.SubmitIn(ctx, tx, a.ID+":acme", a.ID+":globex")
 	}
-	task := graph.Task{Name: "tenants", Work: graph.Commit(ledger, "tenants", submit)}
+	keep := func(context.Context, graph.Attempt, *sql.Tx) error { return nil } // redo each tenant's run yourself
+	task := graph.Task{Name: "tenants", Work: graph.Commit(ledger, "tenants", submit), Undo: graph.Undo(keep)}
 
 	if _, err := graph.Run(t.Context(), engine.Client(), graph.Graph{Name: "nights", ID: "mon", Tasks: []graph.Task{task}}); err != nil {
 		t.Fatal(err)
