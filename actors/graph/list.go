@@ -113,8 +113,7 @@ func (rs *Runs) describeAll(ctx context.Context, rows []runs.Row, withTasks bool
 type Summary struct {
 	Submitted, Backfills map[State]int // the number of runs
 
-	// IsPartial means that a queue has 100,000 runs or more, so the number that are done is a lower
-	// bound.
+	// IsPartial means that 100,000 or more runs of a queue are done, and not all were counted.
 	IsPartial bool
 
 	// Oldest is the first run in the queues, which is neither done nor canceled, or nil. It has no
