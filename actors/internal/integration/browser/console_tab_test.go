@@ -134,26 +134,36 @@ func (p *consoleTab) emulate(scheme string, width int64) {
 	p.do(chromedp.EmulateViewport(width, 800))
 }
 
-// eval returns the value of a JavaScript expression as a string. It awaits a promise.
+// tryEval returns the value of a JavaScript expression as a string. It awaits a promise.
+func (p *consoleTab) tryEval(expression string) (string, error) {
+	script := "(async () => String(await (" + expression + ")))()"
+	return chromedp.Run(p.ctx, chromedp.Evaluate[string](script, chromedp.EvalAwaitPromise))
+}
+
+// eval is like tryEval, but formats the expression, and fails the test after an error.
 func (p *consoleTab) eval(format string, args ...any) string {
 	p.t.Helper()
-	expression := fmt.Sprintf("(async () => String(await ("+format+")))()", args...)
-	value, err := chromedp.Run(p.ctx, chromedp.Evaluate[string](expression, chromedp.EvalAwaitPromise))
+	expression := fmt.Sprintf(format, args...)
+	value, err := p.tryEval(expression)
 	if err != nil {
 		p.t.Fatalf("%.200s: %v", expression, err)
 	}
 	return value
 }
 
-// await waits until a JavaScript expression is true.
+// await waits until the page has loaded and a JavaScript expression is true. It retries after an
+// error, because loading another page interrupts a script.
 func (p *consoleTab) await(format string, args ...any) {
 	p.t.Helper()
-	start := time.Now()
-	for p.eval(format, args...) != "true" {
-		if time.Since(start) > waitTimeout {
-			p.t.Fatalf("timed out waiting for %s on:\n%.3000s", fmt.Sprintf(format, args...), p.text("body"))
+	expression := fmt.Sprintf(format, args...)
+	for start := time.Now(); ; time.Sleep(20 * time.Millisecond) {
+		value, err := p.tryEval(`document.readyState === "complete" && (` + expression + `)`)
+		if value == "true" {
+			return
 		}
-		time.Sleep(20 * time.Millisecond)
+		if time.Since(start) > waitTimeout {
+			p.t.Fatalf("timed out waiting for %s (error: %v) on:\n%.3000s", expression, err, p.text("body"))
+		}
 	}
 }
 
@@ -198,20 +208,41 @@ func (p *consoleTab) visit(fragment string) {
 	})`, fragment)
 }
 
-// click clicks with the mouse on the first element that matches selector and contains text.
+// aim is the JavaScript that returns the center of an element. If the next click misses the element,
+// the script discards the click and sets window.missed.
+const aim = `((find) => {
+	const element = find();
+	if (!element) return "";
+	window.missed = false;
+	addEventListener("click", (event) => {
+		if (find()?.contains(event.target)) return;
+		window.missed = true;
+		event.preventDefault();
+		event.stopImmediatePropagation();
+	}, { capture: true, once: true });
+	element.scrollIntoView({ block: "center" });
+	const box = element.getClientRects()[0];
+	return (box.left + box.right) / 2 + " " + (box.top + box.bottom) / 2;
+})(() => %s)`
+
+// click clicks with the mouse on the first element that matches selector and contains text. It aims
+// again if new data has moved the element away from the pointer.
 func (p *consoleTab) click(selector, text string) {
 	p.t.Helper()
 	element := fmt.Sprintf("[...document.querySelectorAll(%q)].find((e) => e.innerText.includes(%q))", selector, text)
-	p.await("%s !== undefined", element)
-	var x, y float64
-	center := p.eval(`((e) => {
-		e.scrollIntoView({ block: "center" });
-		const box = e.getClientRects()[0];
-		return (box.left + box.right) / 2 + " " + (box.top + box.bottom) / 2;
-	})(%s)`, element)
-	_, err := fmt.Sscan(center, &x, &y)
-	must(p.t, err)
-	p.do(chromedp.MouseClickXY(x, y))
+	for start := time.Now(); time.Since(start) < waitTimeout; {
+		p.await("%s !== undefined", element)
+		var x, y float64
+		if _, err := fmt.Sscan(p.eval(aim, element), &x, &y); err != nil {
+			continue // the element is gone again
+		}
+		p.do(chromedp.MouseClickXY(x, y))
+		// An error means that the click has loaded another page.
+		if missed, _ := p.tryEval("window.missed"); missed != "true" {
+			return
+		}
+	}
+	p.t.Fatalf("no click reaches %s", element)
 }
 
 func (p *consoleTab) press(keys string) {
@@ -240,4 +271,13 @@ func (p *consoleTab) signIn(key string) {
 	p.t.Helper()
 	p.await(`document.activeElement.id === "key"`)
 	p.press(key + "\r")
+}
+
+func TestClickFollowsAnElementThatMoves(t *testing.T) {
+	t.Parallel()
+	p := openConsole(t, "about:blank", "")
+	p.eval(`document.body.innerHTML = '<p onmousedown="this.before(document.querySelector(\'#late\'))">' +
+		'<a href="#hit">target</a></p><p id="late"><a href="#miss">late row</a></p>'`)
+	p.click("a", "target")
+	p.await(`location.hash === "#hit"`)
 }

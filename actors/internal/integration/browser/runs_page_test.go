@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"testing"
@@ -57,9 +58,18 @@ func serveRuns(t *testing.T, ids []string, failing string, parts []string, more 
 	return servePage(t, runs)
 }
 
+// servePage serves the page without its periodic refresh, which would interrupt a slow audit.
 func servePage(t *testing.T, runs *graph.Runs) string {
+	page := runpage.New(runs)
 	mux := http.NewServeMux()
-	mux.Handle("/ops/runs", runpage.New(runs))
+	mux.HandleFunc("/ops/runs", func(w http.ResponseWriter, r *http.Request) {
+		response := httptest.NewRecorder()
+		page.ServeHTTP(response, r)
+		maps.Copy(w.Header(), response.Header())
+		w.Header().Del("Refresh")
+		w.WriteHeader(response.Code)
+		_, _ = response.Body.WriteTo(w)
+	})
 	server := httptest.NewServer(mux)
 	t.Cleanup(server.Close)
 	return server.URL + "/ops/runs"
