@@ -26,6 +26,9 @@ func TestRestoredMachineMatches(t *testing.T) {
 
 // TestSnapshotInSteps adds idle sessions to each log, so that a snapshot takes more than one step.
 func TestSnapshotInSteps(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a snapshot in steps needs a large state")
+	}
 	t.Parallel()
 	var padding []*pb.Command
 	for i := range 508 {
