@@ -4,6 +4,7 @@
 import { streamAdmin } from "./api.js";
 import { searchJobs } from "./jobsearch.js";
 import { apiKey } from "./key.js";
+import { isTransient } from "./ui/states.js";
 
 const beginning = "1970-01-01T00:00:00Z";
 const locksTimeoutMillis = 8000;
@@ -29,7 +30,11 @@ export async function searchRun(id, query) {
     lookup.query = nextQuery(jobSearch) ?? lookup.query;
     return { jobSearch: search() };
   }
-  if (run.ended && !jobSearch.answer.noHistory) lookup.locks ??= readLocks(run).catch(() => undefined);
+  if (run.ended && !jobSearch.answer.noHistory) {
+    lookup.locks ??= readLocks(run).catch((error) => {
+      if (isTransient(error)) lookup.locks = undefined; // the next poll tries again
+    });
+  }
   return { jobSearch, locks: await lookup.locks };
 }
 
@@ -44,15 +49,22 @@ function nextQuery({ request, answer }) {
   return hasMore && isEarlier ? { ...request, to } : undefined;
 }
 
-// Returns the locks that a run has held or asked for.
+// Returns the locks that a run has held or asked for, or undefined if its history takes too long to
+// read.
 async function readLocks({ session, started, ended }) {
   const request = { sessionPrefix: session.name, from: started, to: ended };
   const locks = new Set();
-  await streamAdmin("ReadHistory", request, AbortSignal.timeout(locksTimeoutMillis), ({ events }) => {
-    for (const event of events) {
-      if (event.session?.id !== session.id) continue;
-      for (const lock of [event.lock, ...event.locks]) if (lock) locks.add(lock);
-    }
-  });
+  const timeout = AbortSignal.timeout(locksTimeoutMillis);
+  try {
+    await streamAdmin("ReadHistory", request, timeout, ({ events }) => {
+      for (const event of events) {
+        if (event.session?.id !== session.id) continue;
+        for (const lock of [event.lock, ...event.locks]) if (lock) locks.add(lock);
+      }
+    });
+  } catch (error) {
+    if (timeout.aborted) return undefined;
+    throw error;
+  }
   return [...locks];
 }

@@ -59,7 +59,9 @@ func TestConsoleLinkFindsAJobDaysAfterItsEnd(t *testing.T) {
 		}
 	})
 
-	p := openConsole(t, s.url, "#/session?job=export&id="+export)
+	front := startProxy(t, s, s)
+	front.failsRead.Store(true) // the page must ask for the locks again
+	p := openConsole(t, front.url, "#/session?job=export&id="+export)
 	p.awaitText(".heading", "export succeeded")
 	p.awaitText(".facts", "Locks export, reports/daily")
 	day := p.eval(`new Date(%d).toLocaleDateString("sv")`, start.UnixMilli())

@@ -187,6 +187,7 @@ type proxy struct {
 	url       string
 	held      sync.RWMutex                  // calls wait while it is locked
 	status    atomic.Int32                  // if set, calls fail with it
+	failsRead atomic.Bool                   // if set, the next ReadHistory fails
 	restarted atomic.Pointer[consoleServer] // if set, it gets all calls
 }
 
@@ -216,6 +217,10 @@ func startProxy(t *testing.T, s, admin *consoleServer) *proxy {
 				http.Error(w, "<html>"+http.StatusText(status), status)
 				return
 			}
+		}
+		if strings.HasSuffix(r.URL.Path, "/ReadHistory") && p.failsRead.Swap(false) {
+			w.WriteHeader(http.StatusBadGateway)
+			return
 		}
 		forward.ServeHTTP(w, r)
 	})
