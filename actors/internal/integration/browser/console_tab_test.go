@@ -208,15 +208,15 @@ func (p *consoleTab) visit(fragment string) {
 	})`, fragment)
 }
 
-// aim is the JavaScript that returns the center of an element. If the next click misses the element,
-// the script discards the click and sets window.missed.
+// aim is the JavaScript that returns the center of an element. It discards the next click if that
+// misses the element. window.missed is true until a click has reached the element.
 const aim = `((find) => {
 	const element = find();
 	if (!element) return "";
-	window.missed = false;
+	window.missed = true;
 	addEventListener("click", (event) => {
-		if (find()?.contains(event.target)) return;
-		window.missed = true;
+		window.missed = !find()?.contains(event.target);
+		if (!window.missed) return;
 		event.preventDefault();
 		event.stopImmediatePropagation();
 	}, { capture: true, once: true });
@@ -276,8 +276,16 @@ func (p *consoleTab) signIn(key string) {
 func TestClickFollowsAnElementThatMoves(t *testing.T) {
 	t.Parallel()
 	p := openConsole(t, "about:blank", "")
-	p.eval(`document.body.innerHTML = '<p onmousedown="this.before(document.querySelector(\'#late\'))">' +
-		'<a href="#hit">target</a></p><p id="late"><a href="#miss">late row</a></p>'`)
+	p.eval(`(() => {
+		document.body.innerHTML = '<p><a href="#hit">target</a></p><p><a href="#miss">a late row</a></p>';
+		const [target, late] = document.links;
+		late.onclick = () => { throw new Error("a click has reached the wrong link"); };
+		target.getClientRects = () => {
+			const before = target.getBoundingClientRect();
+			document.body.prepend(late.parentNode);
+			return [before];
+		};
+	})()`)
 	p.click("a", "target")
 	p.await(`location.hash === "#hit"`)
 }
