@@ -81,7 +81,8 @@ func TestFanOutTakesFewConnections(t *testing.T) {
 			}
 		}
 		h.mustRun(h.engine(), g)
-		if want := map[sqlfence.Dialect]int64{sqlfence.PostgreSQL: 40, sqlfence.SQLite: 1}[h.dialect]; most.Load() > want {
+		// A run has 32 transactions and 8 brief queries, and up to 24 more of those if they are slow.
+		if want := map[sqlfence.Dialect]int64{sqlfence.PostgreSQL: 64, sqlfence.SQLite: 1}[h.dialect]; most.Load() > want {
 			h.Errorf("it has used %d connections", most.Load())
 		}
 	})

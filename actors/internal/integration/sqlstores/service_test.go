@@ -3,6 +3,7 @@
 package sqlstores
 
 import (
+	"bytes"
 	"context"
 	"database/sql"
 	"errors"
@@ -52,7 +53,13 @@ func runService(h *harness, dir string) error {
 	sum, job := insert("night", "sum"), insert("job", "job")
 	sum.Name, sum.After, job.Name = "sum", []string{"load"}, "job"
 
-	err := actors.Lead(drain, quietSystem(), actors.Config{Logger: quiet}, h.election(replicaTTL), func(serving context.Context, c *client.Client) error {
+	log, err := os.Create(filepath.Join(dir, fmt.Sprint(os.Getpid(), ".log")))
+	if err != nil {
+		return err
+	}
+	defer log.Close()
+	config := actors.Config{Logger: slog.New(slog.NewTextHandler(log, nil))}
+	err = actors.Lead(drain, quietSystem(), config, h.election(replicaTTL), func(serving context.Context, c *client.Client) error {
 		if err := os.WriteFile(filepath.Join(dir, "leader"), fmt.Append(nil, os.Getpid()), 0o600); err != nil {
 			return err
 		}
@@ -121,6 +128,16 @@ func (d *deployment) leader() (cmd *exec.Cmd) {
 		return cmd != nil
 	})
 	return cmd
+}
+
+// awaitCandidates waits until each replica has taken part in the election.
+func (d *deployment) awaitCandidates() {
+	for pid := range d.replicas {
+		d.await("a candidate", func() bool {
+			log, _ := os.ReadFile(filepath.Join(d.dir, fmt.Sprint(pid, ".log")))
+			return bytes.Contains(log, []byte("msg=leading ")) || bytes.Contains(log, []byte(`msg="standing by"`))
+		})
+	}
 }
 
 // submit adds ad-hoc runs, and returns once the service is in the middle of its work.
