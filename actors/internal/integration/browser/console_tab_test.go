@@ -289,3 +289,17 @@ func TestClickFollowsAnElementThatMoves(t *testing.T) {
 	p.click("a", "target")
 	p.await(`location.hash === "#hit"`)
 }
+
+func TestClickIsRepeatedIfItNeverArrives(t *testing.T) {
+	t.Parallel()
+	p := openConsole(t, "about:blank", "")
+	p.eval(`(() => {
+		document.body.innerHTML = '<a href="#hit">target</a>';
+		addEventListener("click", (event) => {
+			event.preventDefault();
+			event.stopImmediatePropagation();
+		}, { capture: true, once: true });
+	})()`)
+	p.click("a", "target")
+	p.await(`location.hash === "#hit"`)
+}

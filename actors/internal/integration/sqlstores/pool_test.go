@@ -80,9 +80,15 @@ func TestFanOutTakesFewConnections(t *testing.T) {
 				g.Tasks = append(g.Tasks, graph.Task{Name: name, Work: upload})
 			}
 		}
+		began := time.Now()
 		h.mustRun(h.engine(), g)
-		// A run has 32 transactions and 8 brief queries, and up to 24 more of those if they are slow.
-		if want := map[sqlfence.Dialect]int64{sqlfence.PostgreSQL: 64, sqlfence.SQLite: 1}[h.dialect]; most.Load() > want {
+		want := int64(32 + 8) // transactions and brief queries
+		if h.dialect == sqlfence.SQLite {
+			want = 1
+		} else if time.Since(began) >= 5*time.Second { // a query that takes this long makes room for another
+			want += 24
+		}
+		if most.Load() > want {
 			h.Errorf("it has used %d connections", most.Load())
 		}
 	})
