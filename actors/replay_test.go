@@ -11,6 +11,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/testutil/reference"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 )
 
 func TestReplayArrayPassesEveryCase(t *testing.T) {
@@ -18,11 +19,9 @@ func TestReplayArrayPassesEveryCase(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	system := actor.NewActorSystem()
-	t.Cleanup(system.Shutdown)
+	system := systemtest.New(t)
 	// With metrics, Proto.Actor takes other paths to spawn an actor and to deliver a message.
-	metered := actor.NewActorSystem(actor.WithMetricProviders(noop.NewMeterProvider()))
-	t.Cleanup(metered.Shutdown)
+	metered := systemtest.New(t, actor.WithMetricProviders(noop.NewMeterProvider()))
 	systems := map[string]*actor.ActorSystem{"actors": system, "actors with metrics": metered, "inline": nil}
 	for _, c := range cases {
 		t.Run(c.Name, func(t *testing.T) {

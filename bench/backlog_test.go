@@ -23,6 +23,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/durable"
 	"github.com/leasekeeper/lkactor/actors/job"
 	"github.com/leasekeeper/lkactor/actors/server"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 )
 
@@ -99,7 +100,7 @@ func BenchmarkBacklog(b *testing.B) {
 	for _, store := range backlogStores {
 		for _, f := range floods() {
 			b.Run(fmt.Sprintf("store=%s/load=%s", store.name, f.name), func(b *testing.B) {
-				system := newSystem(b)
+				system := systemtest.New(b)
 				newClient := store.start(b, system)
 				jobs := max(*backlogFlag, 10)
 				for b.Loop() {
@@ -171,7 +172,7 @@ func BenchmarkWaiters(b *testing.B) {
 			continue
 		}
 		b.Run("store="+store.name, func(b *testing.B) {
-			newClient := store.start(b, newSystem(b))
+			newClient := store.start(b, systemtest.New(b))
 			for b.Loop() {
 				release := hold(b, newClient(), []string{"table"})
 				u := measureBeside(b, newClient(), func() error {
@@ -210,7 +211,7 @@ func BenchmarkRunning(b *testing.B) {
 			continue
 		}
 		b.Run("store="+store.name, func(b *testing.B) {
-			system := newSystem(b)
+			system := systemtest.New(b)
 			newClient := store.start(b, system)
 			for b.Loop() {
 				var started sync.WaitGroup

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
+
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 )
 
 const (
@@ -37,7 +39,7 @@ type (
 )
 
 func baselineLoad(tb testing.TB, callers int) load {
-	root := newSystem(tb).Root
+	root := systemtest.New(tb).Root
 	responder := root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 		if msg, ok := ctx.Message().(*ping); ok {
 			ctx.Respond(&pong{msg.caller})

@@ -20,6 +20,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/server"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -159,7 +160,7 @@ func startBusyServer(b *testing.B, locks int) (address string, pages []consolePa
 	if locks < 1000 {
 		b.Fatal("-held-locks must be at least 1000")
 	}
-	engine := startEngine(b, newSystem(b), actors.Config{})
+	engine := startEngine(b, systemtest.New(b), actors.Config{})
 	send := func(req *pb.Request) *pb.Response {
 		resp, err := engine.Transport().RoundTrip(b.Context(), req)
 		if err != nil || resp.GetError() != nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/graph"
 	"github.com/leasekeeper/lkactor/actors/job"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 )
 
 const (
@@ -199,7 +200,7 @@ func (c *countingTransport) RoundTrip(ctx context.Context, req *client.Request) 
 // checkRequestsPerJob fails if run needs more than limit requests for each job of a DAG.
 func checkRequestsPerJob(t *testing.T, limit float64, run func(*testing.T, *service, []*dagJob)) {
 	synctest.Test(t, func(t *testing.T) {
-		system := newSystem(t)
+		system := systemtest.New(t)
 		counter := &countingTransport{Transport: startEngine(t, system, actors.Config{}).Transport()}
 		c := client.New(counter)
 		defer c.Close()

@@ -13,6 +13,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/durable"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 )
 
 // A setup describes an engine and its users. Session i uses lock i modulo the number of locks.
@@ -78,7 +79,7 @@ func TestEmbeddedLoads(t *testing.T) {
 
 func embeddedLoad(tb testing.TB, s setup) load {
 	ctx := tb.Context()
-	c := s.start(tb, newSystem(tb))
+	c := s.start(tb, systemtest.New(tb))
 	sessions := make([]*client.Session, s.sessions)
 	for i := range sessions {
 		session, err := c.NewSession(ctx, fmt.Sprint("session-", i))

@@ -8,6 +8,7 @@ import (
 
 	"github.com/asynkron/protoactor-go/actor"
 
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 	"github.com/leasekeeper/lkactor/lockactor"
 	"github.com/leasekeeper/lkactor/lockactor/lease"
 )
@@ -54,7 +55,7 @@ func BenchmarkHandoff(b *testing.B) {
 	const locks = 512
 	for _, handoff := range handoffs {
 		b.Run("through="+handoff.name, func(b *testing.B) {
-			system := newSystem(b)
+			system := systemtest.New(b)
 			var pending sync.WaitGroup
 			sends := make([]func(), locks)
 			for i := range sends {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/job"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 )
 
 func TestJobLoads(t *testing.T) {
@@ -25,7 +26,7 @@ func TestJobLoads(t *testing.T) {
 }
 
 func jobLoad(tb testing.TB, s setup) load {
-	system := newSystem(tb)
+	system := systemtest.New(tb)
 	c := s.start(tb, system)
 	audit := newAudit(s)
 	return func(n int) error {

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/plain"
@@ -34,7 +35,7 @@ func measureNewLocks(tb testing.TB, n int, contended bool) lockCost {
 	operations := slices.Concat(acquires, waits, renews)
 	results := make([]plain.Result, len(operations))
 
-	s, err := sequencer.Spawn(newSystem(tb), sequencer.Config{Replay: machine.NewPlain()})
+	s, err := sequencer.Spawn(systemtest.New(tb), sequencer.Config{Replay: machine.NewPlain()})
 	if err != nil {
 		tb.Fatal(err)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 )
 
 // plainLoads lists the logs of BenchmarkPlain. The larger size is four times the smaller one.
@@ -49,7 +50,7 @@ func TestPlainLoads(t *testing.T) {
 		t.Run(load.name, func(t *testing.T) {
 			log := new(plainLog)
 			load.write(log, 20)
-			runLog(t, newSystem(t), jsonArray(log.ops), jsonArray(log.results))
+			runLog(t, systemtest.New(t), jsonArray(log.ops), jsonArray(log.results))
 		})
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/graph"
 	"github.com/leasekeeper/lkactor/actors/job"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 )
 
 // Only a call of Run needs a goroutine while it waits, and that needs no more than 4 KB of stack.
@@ -50,7 +51,7 @@ func TestJobsInTheBacklogAreSmall(t *testing.T) {
 		{"graph", 4200, func(ctx context.Context, _ *actor.ActorSystem, c *client.Client) { graph.Run(ctx, c, g) }},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			system := newSystem(t)
+			system := systemtest.New(t)
 			c := startEngine(t, system, actors.Config{}).Client()
 			if _, err := admin.New(c).SetPoolSize(t.Context(), pool, 0, true); err != nil {
 				t.Fatal(err)

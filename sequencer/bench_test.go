@@ -2,12 +2,10 @@ package sequencer
 
 import (
 	"fmt"
-	"log/slog"
 	"testing"
 	"time"
 
-	"github.com/asynkron/protoactor-go/actor"
-
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 	"github.com/leasekeeper/lkactor/sequencer/machine/machinetest"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -79,10 +77,7 @@ func massExpiry(f *machinetest.Fleet) func() error {
 }
 
 func measureEntry(b *testing.B, entry longEntry) {
-	system := actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger {
-		return slog.New(slog.DiscardHandler)
-	}))
-	defer system.Shutdown()
+	system := systemtest.New(b)
 	b.StopTimer()
 	for range b.N {
 		a, err := spawn(system, Config{})

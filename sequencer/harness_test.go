@@ -3,7 +3,6 @@ package sequencer
 import (
 	"errors"
 	"fmt"
-	"log/slog"
 	"strings"
 	"sync"
 	"testing"
@@ -14,6 +13,7 @@ import (
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/machine/machinetest"
@@ -116,9 +116,7 @@ func newHarness(t *testing.T, config Config, cluster bool) *harness {
 		term:     Term{ConfirmReads: cluster},
 		sessions: map[string]string{},
 	}
-	h.system = actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger {
-		return slog.New(slog.DiscardHandler)
-	}))
+	h.system = systemtest.New(t)
 	config.Journal = h.journal
 	a, err := spawn(h.system, config)
 	if err != nil {
@@ -129,7 +127,6 @@ func newHarness(t *testing.T, config Config, cluster bool) *harness {
 	t.Cleanup(func() {
 		h.Stop()
 		<-h.Done()
-		time.Sleep(time.Minute) // for the timer that throttles dead letters
 	})
 	_ = h.journal.Start(h.Replica())
 	h.lead()

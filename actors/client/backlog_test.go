@@ -17,6 +17,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/testutil/logtest"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -163,9 +164,8 @@ func TestJobWithTwoCrowdedLocksDoesNotStarveInTheProcess(t *testing.T) {
 
 func TestClientsOfAnEngineShareTheirBacklogAndTheirLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		outlastDeadLetters(t)
 		var log logtest.Buffer
-		engine := startEngineOn(t, newSystem(), actors.Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		engine := startEngineOn(t, systemtest.New(t), actors.Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
 		holder := engine.Client()
 		acquire(t, open(t, holder, "holder"), "L")
 		await := startBacklog(t, engine.Client, func(int) string { return "L" })
@@ -382,8 +382,7 @@ func TestJobsThatShareAnExclusiveLockLeaveNoPoolIdle(t *testing.T) {
 	const sites, pages, slots = 700, 4, 35
 	const work, minHold = time.Second, 30 * time.Second
 	synctest.Test(t, func(t *testing.T) {
-		outlastDeadLetters(t)
-		c := newClient(t, transportOf(startEngineOn(t, newSystem(), actors.Config{Inline: true})).RoundTrip)
+		c := newClient(t, transportOf(startEngineOn(t, systemtest.New(t), actors.Config{Inline: true})).RoundTrip)
 		began := time.Now()
 		var wg sync.WaitGroup
 		for i := range sites * pages {

@@ -14,14 +14,14 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/testutil/logtest"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 // withQuota runs a test on a fake clock, with a client whose requests take 1 ms and are counted.
 func withQuota(t *testing.T, quota actors.Quota, test func(t *testing.T, c *client.Client, requests *atomic.Int64)) {
 	synctest.Test(t, func(t *testing.T) {
-		outlastDeadLetters(t)
-		engine := startEngineOn(t, newSystem(), actors.Config{Quota: quota})
+		engine := startEngineOn(t, systemtest.New(t), actors.Config{Quota: quota})
 		var requests atomic.Int64
 		c := newClient(t, func(ctx context.Context, req *pb.Request) (*pb.Response, error) {
 			requests.Add(1)
@@ -295,8 +295,7 @@ func TestSkippedJobsSpeedUpAfterARefusal(t *testing.T) {
 
 func TestOutageAfterARefusalIsNoFullQuota(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		outlastDeadLetters(t)
-		engine := startEngineOn(t, newSystem(), actors.Config{Quota: actors.Quota{Sessions: 1}})
+		engine := startEngineOn(t, systemtest.New(t), actors.Config{Quota: actors.Quota{Sessions: 1}})
 		link, c := newLink(t, transportOf(engine))
 		open(t, c, "other")
 		refused := startRun(t.Context(), c, client.Job{Wait: time.Minute})

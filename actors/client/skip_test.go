@@ -14,6 +14,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -184,7 +185,7 @@ func TestStalledJobCannotRecordAfterItsSuccessor(t *testing.T) {
 
 func TestWorkDoesNotStartWithoutRoomToRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		engine := startEngineOn(t, newSystem(), actors.Config{Quota: actors.Quota{StoredBytes: 100}})
+		engine := startEngineOn(t, systemtest.New(t), actors.Config{Quota: actors.Quota{StoredBytes: 100}})
 		c := newClient(t, transportOf(engine).RoundTrip)
 		for _, option := range []client.Option{client.Latest(1), client.Once("v")} {
 			err := c.WithLock(t.Context(), "a", nil, option, client.MinHold(time.Hour))
@@ -199,7 +200,7 @@ func TestHourlyTasksKeepRunningWhenTheirRecordsFillTheQuota(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const day, tasks = 24, 2
 		quota := actors.Quota{StoredBytes: access.UserQuota().StoredBytes / 500}
-		c := newClient(t, transportOf(startEngineOn(t, newSystem(), actors.Config{Quota: quota})).RoundTrip)
+		c := newClient(t, transportOf(startEngineOn(t, systemtest.New(t), actors.Config{Quota: quota})).RoundTrip)
 		usage := func() (percent int) {
 			bytes := 0
 			for lock, err := range admin.New(c).StoredLocks(t.Context(), "") {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -77,8 +78,7 @@ func TestWaitersOfOneClientCostNoLease(t *testing.T) {
 	// With the longer TTL, the waiters send keepalives as well as polls.
 	for _, ttl := range []time.Duration{defaultTTL, 20 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
-			outlastDeadLetters(t)
-			engine := startEngineOn(t, newSystem(), actors.Config{Inline: true})
+			engine := startEngineOn(t, systemtest.New(t), actors.Config{Inline: true})
 			c := newClient(t, slowTransport(engine.Transport(), time.Millisecond))
 			failed := wantBystanderSurvives(t, func() *client.Client { return c }, 20_000, ttl)
 			wantEqual(t, "failed waiters", failed, 0)
@@ -115,9 +115,8 @@ func TestWaitersOfManyClientsCostNoLease(t *testing.T) {
 		t.Skip("takes seconds")
 	}
 	synctest.Test(t, func(t *testing.T) {
-		outlastDeadLetters(t)
 		journal := &slowJournal{delay: 500 * time.Millisecond}
-		engine := startEngineOn(t, newSystem(), actors.Config{Journal: journal, Inline: true})
+		engine := startEngineOn(t, systemtest.New(t), actors.Config{Journal: journal, Inline: true})
 		separate := func() *client.Client { return newClient(t, engine.Transport().RoundTrip) }
 		wantBystanderSurvives(t, separate, 3000, defaultTTL)
 		check(t, engine.Stop(t.Context()))

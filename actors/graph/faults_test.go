@@ -10,14 +10,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/asynkron/protoactor-go/actor"
-
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/graph"
 	"github.com/leasekeeper/lkactor/actors/internal/runs"
 	"github.com/leasekeeper/lkactor/actors/locktest"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 )
 
 // forEachFailingQuery calls test with a day that is half done, and lets one further query fail each
@@ -72,9 +71,8 @@ func TestReasonHasTheCodeOfTheDatabase(t *testing.T) {
 
 func TestLostLeadInterruptsATaskThatWasToBeRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		defer time.Sleep(time.Minute) // for Proto.Actor's log of dead letters
 		election, quiet := new(lateElection), slog.New(slog.DiscardHandler)
-		system := actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger { return quiet }))
+		system := systemtest.New(t)
 		retried, lost := task("retried", failing(1)), task("lost", failing(1))
 		retried.Backoff, lost.Attempts = time.Minute, 1
 		time.AfterFunc(time.Second, func() { election.isOver.Store(true) })

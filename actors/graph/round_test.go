@@ -9,11 +9,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/asynkron/protoactor-go/actor"
-
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/graph"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -71,7 +70,7 @@ func TestLostLeadEndsTheRound(t *testing.T) {
 		a := s.task("a")
 		a.Attempts = 5
 		quiet := slog.New(slog.DiscardHandler)
-		system := actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger { return quiet }))
+		system := systemtest.New(s.T)
 		start := time.Now()
 		_ = actors.Lead(s.Context(), system, actors.Config{Logger: quiet}, election, func(_ context.Context, c *client.Client) error {
 			results, err := graph.Run(s.Context(), c, night(a, s.task("b", "a")))

@@ -3,7 +3,6 @@ package job_test
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/job"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -36,8 +36,7 @@ func (s *flakyServer) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Respo
 }
 
 func (s *flakyServer) restart(*client.Group) {
-	newLogger := func(*actor.ActorSystem) *slog.Logger { return slog.New(slog.DiscardHandler) }
-	engine, err := actors.Start(actor.NewActorSystem(actor.WithLoggerFactory(newLogger)), actors.Config{ForgetOnce: true})
+	engine, err := actors.Start(systemtest.New(s.t), actors.Config{ForgetOnce: true})
 	check(s.t, err)
 	s.t.Cleanup(func() { check(s.t, engine.Stop(context.Background())) })
 	s.engine.Store(engine)

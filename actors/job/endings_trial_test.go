@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"strings"
 	"sync"
 	"testing"
@@ -19,6 +18,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/job"
 	"github.com/leasekeeper/lkactor/actors/testutil/contexttest"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/request"
 )
@@ -76,8 +76,7 @@ func runTrial(t *testing.T, e ending) *trial {
 		ending: e, t: t, began: time.Now(),
 		probes: make(map[string]*probe), counts: make(map[string]int), sessions: make(map[string]*probe),
 	}
-	silent := func(*actor.ActorSystem) *slog.Logger { return slog.New(slog.DiscardHandler) }
-	tr.system = actor.NewActorSystem(actor.WithLoggerFactory(silent))
+	tr.system = systemtest.New(t)
 	var err error
 	tr.engine, err = actors.Start(tr.system, actors.Config{ForgetOnce: true})
 	check(t, err)
@@ -105,7 +104,6 @@ func runTrial(t *testing.T, e ending) *trial {
 
 	tr.client.Close()
 	check(t, tr.engine.Stop(t.Context()))
-	time.Sleep(time.Minute) // for the goroutine that throttles Proto.Actor's log of dead letters
 	return tr
 }
 

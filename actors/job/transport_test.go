@@ -15,6 +15,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/job"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -33,9 +34,7 @@ func TestTransportReachesEngine(t *testing.T) {
 func TestTransportLogsLongWaitToItsSystem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
-		newLogger := func(*actor.ActorSystem) *slog.Logger { return slog.New(slog.NewTextHandler(&log, nil)) }
-		system := actor.NewActorSystem(actor.WithLoggerFactory(newLogger))
-		defer system.Shutdown()
+		system := systemtest.New(t, systemtest.Logger(slog.New(slog.NewTextHandler(&log, nil))))
 		engine, err := actors.Start(system, actors.Config{})
 		check(t, err)
 		defer engine.Stop(context.Background())

@@ -23,6 +23,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 )
 
 // An Env is the environment of one test. It is safe for concurrent use.
@@ -47,9 +48,7 @@ func Run(t *testing.T, test func(t *testing.T, env *Env)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		handler := slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})
-		log := slog.New(handler)
-		newLogger := func(*actor.ActorSystem) *slog.Logger { return log }
-		system := actor.NewActorSystem(actor.WithLoggerFactory(newLogger))
+		system := systemtest.New(t, systemtest.Logger(slog.New(handler)))
 		engine, err := actors.Start(system, actors.Config{TokenFloor: actors.NoTokenFloor, ForgetOnce: true})
 		if err != nil {
 			t.Fatal(err)
@@ -113,6 +112,4 @@ func (e *Env) stop(t *testing.T, engine *actors.Engine) {
 	if err != nil {
 		t.Errorf("locktest: the engine failed: %v", err)
 	}
-	// The bubble must outlast the goroutine that throttles Proto.Actor's log of dead letters.
-	time.Sleep(time.Minute)
 }

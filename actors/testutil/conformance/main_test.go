@@ -2,13 +2,11 @@ package conformance
 
 import (
 	"flag"
-	"log/slog"
 	"runtime/debug"
 	"testing"
 
-	"github.com/asynkron/protoactor-go/actor"
-
 	"github.com/leasekeeper/lkactor/actors/testutil/randomlog"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 )
 
 var (
@@ -16,7 +14,11 @@ var (
 	firstSeed = flag.Uint64("seed", 0, "seed of the first random log")
 )
 
+// fullSize reports whether to run all random logs instead of a sample. The integration tag sets it.
+var fullSize bool
+
 func TestMain(m *testing.M) {
+	systemtest.ShrinkRegistries()
 	debug.SetGCPercent(800) // the model allocates heavily but retains little
 	m.Run()
 }
@@ -45,11 +47,4 @@ func checkAndShrink[T any](log []T, check func([]T) error) ([]T, error) {
 		return small, err
 	}
 	return log, err // the failure is not deterministic
-}
-
-func newSystem(t testing.TB) *actor.ActorSystem {
-	discard := func(*actor.ActorSystem) *slog.Logger { return slog.New(slog.DiscardHandler) }
-	system := actor.NewActorSystem(actor.WithLoggerFactory(discard))
-	t.Cleanup(system.Shutdown)
-	return system
 }

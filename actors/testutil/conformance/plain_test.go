@@ -12,6 +12,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/testutil/randomlog"
 	"github.com/leasekeeper/lkactor/actors/testutil/reference"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/machine/machinetest"
@@ -27,7 +28,7 @@ const (
 
 func TestPlainCases(t *testing.T) {
 	t.Parallel()
-	system := newSystem(t)
+	system := systemtest.New(t)
 	for _, c := range loadCases(t) {
 		t.Run(c.Name, func(t *testing.T) {
 			if err := checkPlain(t.Context(), system, c.Log, c.Expect); err != nil {
@@ -39,7 +40,7 @@ func TestPlainCases(t *testing.T) {
 
 func TestPlainMatchesModel(t *testing.T) {
 	t.Parallel()
-	system := newSystem(t)
+	system := systemtest.New(t)
 	check := func(log [][]byte) error {
 		return checkPlainWithModel(t.Context(), system, randomlog.Text(log))
 	}
@@ -57,7 +58,7 @@ func FuzzLog(f *testing.F) {
 	for _, c := range loadCases(f) {
 		f.Add(c.Log)
 	}
-	system := newSystem(f)
+	system := systemtest.New(f)
 	f.Fuzz(func(t *testing.T, log []byte) {
 		ops, err := decode(log)
 		var runs int64

@@ -20,7 +20,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/durable"
-	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -133,8 +133,7 @@ func poison(t *testing.T, dir string) {
 	journal, err := durable.Open(dir, durable.Config{})
 	check(t, err)
 	defer journal.Close()
-	system := cli.NewActorSystem()
-	defer system.Shutdown()
+	system := systemtest.New(t)
 	engine, err := actors.Start(system, actors.Config{Journal: journal})
 	check(t, err)
 	await(t, "^ready$", func() string {

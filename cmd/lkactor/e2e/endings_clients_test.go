@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"strconv"
 	"strings"
 	"syscall"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/job"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 )
 
 // This file runs the job of a trial with each client that needs only Go, and checks its result.
@@ -167,8 +167,7 @@ func (j *goJob) spawn(c *client.Client, task job.Task) {
 	task.Locks = j.claims()
 	task.TTL = j.ttl
 	task.Wait = j.wait
-	discard := func(*actor.ActorSystem) *slog.Logger { return slog.New(slog.DiscardHandler) }
-	system := actor.NewActorSystem(actor.WithLoggerFactory(discard))
+	system := systemtest.New(j.t)
 	spawned := make(chan *actor.PID, 1)
 	scheduler := system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 		switch msg := ctx.Message().(type) {

@@ -15,6 +15,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/leasekeeper/lkactor/actors/testutil/envtest"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/command"
 )
 
@@ -37,6 +38,7 @@ func (s suite) Run() int {
 	_ = flag.Set("test.parallel", "8")
 
 	envtest.Clear()
+	systemtest.ShrinkRegistries()
 	testdata, err := filepath.Abs("testdata")
 	if err != nil {
 		log.Fatal(err)

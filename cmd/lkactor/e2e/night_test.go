@@ -5,7 +5,6 @@ package e2e
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"maps"
 	"path/filepath"
 	"regexp"
@@ -18,6 +17,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/job"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 )
 
 func TestExplainNamesExactlyTheBadJobsOfANight(t *testing.T) {
@@ -106,10 +106,7 @@ func goNight(t *testing.T, c *client.Client) {
 
 // In actorNight, the panic of a job restarts its siblings.
 func actorNight(t *testing.T, c *client.Client) {
-	system := actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger {
-		return slog.New(slog.DiscardHandler)
-	}))
-	defer system.Shutdown()
+	system := systemtest.New(t)
 	done := make(chan *job.Done, 1)
 	restartAll := actor.NewAllForOneStrategy(10, time.Hour, actor.DefaultDecider)
 	scheduler := system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {

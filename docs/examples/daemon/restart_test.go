@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"math/rand/v2"
 	"net"
 	"os"
@@ -13,14 +12,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/asynkron/protoactor-go/actor"
-
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/durable"
 	"github.com/leasekeeper/lkactor/actors/job"
 	"github.com/leasekeeper/lkactor/actors/locktest"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 )
 
 func check(t *testing.T, err error) {
@@ -165,8 +163,7 @@ type member struct {
 func startMember(t *testing.T, dir, name string, addresses map[string]string) *member {
 	journal, err := durable.Open(dir, durable.Config{Member: name, Cluster: &durable.Cluster{Members: addresses}})
 	check(t, err)
-	quiet := func(*actor.ActorSystem) *slog.Logger { return slog.New(slog.DiscardHandler) }
-	engine, err := actors.Start(actor.NewActorSystem(actor.WithLoggerFactory(quiet)), actors.Config{Journal: journal})
+	engine, err := actors.Start(systemtest.New(t), actors.Config{Journal: journal})
 	check(t, err)
 	crash := func() {
 		check(t, engine.Stop(context.Background()))

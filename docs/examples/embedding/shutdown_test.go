@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"slices"
 	"testing"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/job"
 	"github.com/leasekeeper/lkactor/actors/locktest"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 )
 
 type work = func(context.Context, *client.Group) error
@@ -113,8 +113,7 @@ func TestSlowSchedulerReceivesAllResults(t *testing.T) {
 // the stop of the next job.
 func TestShutdownStartsNoWaitingJob(t *testing.T) {
 	const running, waiting = 3, 20
-	quiet := func(*actor.ActorSystem) *slog.Logger { return slog.New(slog.DiscardHandler) }
-	system := actor.NewActorSystem(actor.WithLoggerFactory(quiet))
+	system := systemtest.New(t)
 	engine, err := actors.Start(system, actors.Config{})
 	if err != nil {
 		t.Fatal(err)

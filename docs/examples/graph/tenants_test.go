@@ -7,16 +7,15 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/asynkron/protoactor-go/actor"
-
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/fence/sqlfence"
 	"github.com/leasekeeper/lkactor/actors/graph"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 )
 
 func TestEachTenantHasARunOfItsOwn(t *testing.T) {
 	db, err := sql.Open("sqlite", filepath.Join(t.TempDir(), "db")+"?_pragma=busy_timeout(60000)&_pragma=journal_mode(WAL)")
-	engine, engineErr := actors.Start(actor.NewActorSystem(), actors.Config{})
+	engine, engineErr := actors.Start(systemtest.New(t), actors.Config{})
 	ledger := sqlfence.NewLedger(db, sqlfence.SQLite)
 	if err := errors.Join(err, engineErr, ledger.CreateSchema(t.Context())); err != nil {
 		t.Fatal(err)

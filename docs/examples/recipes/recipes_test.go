@@ -3,19 +3,18 @@ package recipes
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/asynkron/protoactor-go/actor"
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 )
 
 func check(t *testing.T, err error) {
@@ -34,14 +33,11 @@ func wantError(t *testing.T, got, want error) {
 
 // newEngine starts an in-memory engine whose tokens start at 1.
 func newEngine(t *testing.T) *actors.Engine {
-	system := actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger {
-		return slog.New(slog.DiscardHandler)
-	}))
+	system := systemtest.New(t)
 	engine, err := actors.Start(system, actors.Config{ForgetOnce: true, TokenFloor: actors.NoTokenFloor})
 	check(t, err)
 	t.Cleanup(func() {
 		check(t, engine.Stop(context.Background()))
-		system.Shutdown()
 	})
 	return engine
 }

@@ -3,17 +3,15 @@
 package browser
 
 import (
-	"log/slog"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/asynkron/protoactor-go/actor"
-
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/durable"
 	"github.com/leasekeeper/lkactor/actors/server"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
@@ -23,9 +21,7 @@ func serveAfter(t *testing.T, start time.Time, play func(*consoleServer)) *conso
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(start))
-		quiet := func(*actor.ActorSystem) *slog.Logger { return slog.New(slog.DiscardHandler) }
-		system := actor.NewActorSystem(actor.WithLoggerFactory(quiet))
-		defer system.Shutdown()
+		system := systemtest.New(t)
 		journal, err := durable.Open(dir, durable.Config{})
 		must(t, err)
 		defer journal.Close()

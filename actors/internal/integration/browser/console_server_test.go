@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"math/rand/v2"
 	"net"
 	"net/http"
@@ -19,11 +18,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/asynkron/protoactor-go/actor"
-
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/durable"
 	"github.com/leasekeeper/lkactor/actors/server"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -40,9 +38,7 @@ type consoleServer struct {
 }
 
 func startServer(t *testing.T, journal actors.Journal, config server.Config) *consoleServer {
-	quiet := slog.New(slog.DiscardHandler)
-	newLogger := func(*actor.ActorSystem) *slog.Logger { return quiet }
-	system := actor.NewActorSystem(actor.WithLoggerFactory(newLogger))
+	system := systemtest.New(t)
 	engine, err := actors.Start(system, actors.Config{Journal: journal, Inline: true, TokenFloor: actors.NoTokenFloor})
 	must(t, err)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -55,10 +51,7 @@ func startServer(t *testing.T, journal actors.Journal, config server.Config) *co
 	}
 	s.journal, _ = journal.(*durable.Journal)
 	go s.server.Serve(l)
-	t.Cleanup(func() {
-		s.stop()
-		system.Shutdown()
-	})
+	t.Cleanup(s.stop)
 	return s
 }
 

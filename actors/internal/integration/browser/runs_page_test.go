@@ -12,12 +12,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/asynkron/protoactor-go/actor"
-
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/graph"
 	"github.com/leasekeeper/lkactor/actors/graph/runpage"
 	"github.com/leasekeeper/lkactor/actors/locktest"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 )
 
 // serveRuns performs ids up to the one whose part fails, and returns the URL of their page.
@@ -41,7 +40,7 @@ func serveRuns(t *testing.T, ids []string, failing string, parts []string, more 
 
 	runs := graph.RunsOf(ledger, "warehouse")
 	must(t, runs.Submit(t.Context(), ids...))
-	engine, err := actors.Start(actor.NewActorSystem(), actors.Config{})
+	engine, err := actors.Start(systemtest.New(t), actors.Config{})
 	must(t, err)
 	defer engine.Stop(t.Context())
 	drain, stop := context.WithCancel(t.Context())

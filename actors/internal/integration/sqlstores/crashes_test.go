@@ -21,7 +21,6 @@ import (
 // serveCrashingJob serves a long night, and a job that kills the process. It returns once the night
 // is done.
 func serveCrashingJob(h *harness) error {
-	h.TB = noCleanup{}
 	l, c, ended := sqlfence.NewLedger(h.db, h.dialect), h.engine(), make(chan error, 2)
 	serve := func(name string, work func()) {
 		g := graph.Graph{Tasks: []graph.Task{h.insert(l, name, func(*sql.Tx) { work() })}}

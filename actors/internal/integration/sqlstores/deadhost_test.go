@@ -26,7 +26,6 @@ func commitForever(h *harness) error {
 	if _, err := bufio.NewReader(os.Stdin).ReadString('\n'); err != nil {
 		return err
 	}
-	h.TB = noCleanup{}
 	stay := func(*sql.Tx) {
 		time.Sleep(time.Second) // until every response is acknowledged, which keepalives need
 		fmt.Println("working")
@@ -35,13 +34,6 @@ func commitForever(h *harness) error {
 	_, err := graph.Run(context.Background(), h.engine(), h.graph("1", h.insert(h.ledger(), "load", stay)))
 	return err
 }
-
-// noCleanup lets a child process use the harness.
-type noCleanup struct{ testing.TB }
-
-func (noCleanup) Helper()           {}
-func (noCleanup) Cleanup(func())    {}
-func (noCleanup) Fatal(args ...any) { panic(fmt.Sprint(args...)) }
 
 func TestRunGoesOnAfterAMachineHasVanishedInACommit(t *testing.T) {
 	t.Parallel()

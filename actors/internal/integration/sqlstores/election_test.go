@@ -21,6 +21,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/fence"
 	"github.com/leasekeeper/lkactor/actors/fence/sqlfence"
 	"github.com/leasekeeper/lkactor/actors/testutil/sqltest"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 )
 
 func (h *harness) election(ttl time.Duration) sqlfence.Election {
@@ -80,7 +81,7 @@ func (h *harness) contend(e sqlfence.Election, drainsAtOnce bool) *contender {
 	}
 	config := actors.Config{Logger: slog.New(slog.NewTextHandler(c, nil))}
 	go func() {
-		c.result <- actors.Lead(ctx, quietSystem(), config, e, func(ctx context.Context, locks *client.Client) error {
+		c.result <- actors.Lead(ctx, systemtest.New(h), config, e, func(ctx context.Context, locks *client.Client) error {
 			_ = locks.WithLock(ctx, "L", func(_ context.Context, l *client.Lease) error { c.token.Store(int64(l.Token())); return nil })
 			c.terms.Add(1)
 			c.leading.Store(true)
@@ -195,7 +196,7 @@ func TestStandbyWaitsAfterARestore(t *testing.T) {
 func TestElectionNamesTheRemedy(t *testing.T) {
 	lead := func(h *harness, e sqlfence.Election) error {
 		config := actors.Config{Logger: slog.New(slog.DiscardHandler)}
-		return actors.Lead(h.ctx, quietSystem(), config, e, func(context.Context, *client.Client) error { return nil })
+		return actors.Lead(h.ctx, systemtest.New(h), config, e, func(context.Context, *client.Client) error { return nil })
 	}
 	forEach(t, serverBackends, func(h *harness) {
 		h = h.newDatabase()

@@ -55,6 +55,7 @@ func runChild(args []string) {
 	}
 	defer db.Close()
 	h := &harness{
+		TB:       noCleanup{},
 		backend:  b,
 		location: args[2],
 		ctx:      context.Background(),
@@ -66,6 +67,13 @@ func runChild(args []string) {
 		log.Fatal(err)
 	}
 }
+
+// noCleanup lets a child process use the harness.
+type noCleanup struct{ testing.TB }
+
+func (noCleanup) Helper()           {}
+func (noCleanup) Cleanup(func())    {}
+func (noCleanup) Fatal(args ...any) { panic(fmt.Sprint(args...)) }
 
 // dieBeforeCommit writes a row with token 72 and kills the process.
 func dieBeforeCommit(h *harness) error {

@@ -27,6 +27,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/fence/sqlfence"
 	"github.com/leasekeeper/lkactor/actors/testutil/sqltest"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 )
 
 // This file takes the real processes of a scheduler through faults.
@@ -75,13 +76,13 @@ func runReplica(h *harness, args []string) error {
 	say("started", 0)
 	config := actors.Config{Logger: slog.New(slog.DiscardHandler)}
 	if mode == "plain" {
-		engine, err := actors.Start(quietSystem(), config)
+		engine, err := actors.Start(systemtest.New(h), config)
 		if err != nil {
 			return err
 		}
 		return run(drain, engine.Client())
 	}
-	if err := actors.Lead(drain, quietSystem(), config, h.election(replicaTTL), run); drain.Err() == nil {
+	if err := actors.Lead(drain, systemtest.New(h), config, h.election(replicaTTL), run); drain.Err() == nil {
 		return err
 	}
 	return nil

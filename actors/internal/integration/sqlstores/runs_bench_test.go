@@ -18,6 +18,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/graph"
 	"github.com/leasekeeper/lkactor/actors/graph/runpage"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 )
 
 // forEachService runs a benchmark on the runs of a new graph in each database.
@@ -142,7 +143,7 @@ func BenchmarkFanOut(b *testing.B) {
 // BenchmarkLead wins an election that is free, starts an engine, and hands the lead on.
 func BenchmarkLead(b *testing.B) {
 	forEachService(b, func(b *testing.B, h *harness, _ *graph.Runs) {
-		system, config := quietSystem(), actors.Config{Logger: slog.New(slog.DiscardHandler)}
+		system, config := systemtest.New(h), actors.Config{Logger: slog.New(slog.DiscardHandler)}
 		for b.Loop() {
 			h.check(actors.Lead(h.ctx, system, config, h.election(0), func(context.Context, *client.Client) error { return nil }))
 		}

@@ -24,6 +24,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/fence/sqlfence"
 	"github.com/leasekeeper/lkactor/actors/graph"
 	"github.com/leasekeeper/lkactor/actors/testutil/sqltest"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 )
 
 // This file takes two real replicas of a service through faults.
@@ -59,7 +60,7 @@ func runService(h *harness, dir string) error {
 	}
 	defer log.Close()
 	config := actors.Config{Logger: slog.New(slog.NewTextHandler(log, nil))}
-	err = actors.Lead(drain, quietSystem(), config, h.election(replicaTTL), func(serving context.Context, c *client.Client) error {
+	err = actors.Lead(drain, systemtest.New(h), config, h.election(replicaTTL), func(serving context.Context, c *client.Client) error {
 		if err := os.WriteFile(filepath.Join(dir, "leader"), fmt.Append(nil, os.Getpid()), 0o600); err != nil {
 			return err
 		}

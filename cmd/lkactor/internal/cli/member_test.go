@@ -9,6 +9,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/durable"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 	"github.com/leasekeeper/lkactor/sequencer"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
@@ -18,8 +19,7 @@ func TestSkipIsSuggestedAfterARealPanic(t *testing.T) {
 		dir := t.TempDir()
 		journal, err := durable.Open(dir, durable.Config{})
 		check(t, err)
-		system := NewActorSystem()
-		defer system.Shutdown()
+		system := systemtest.New(t)
 		engine, err := actors.Start(system, actors.Config{Journal: journal})
 		check(t, err)
 		time.Sleep(time.Minute) // for the election

@@ -9,14 +9,12 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/admin"
-	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 )
 
 func TestIdleJobsLeaveTheFrozenJobsLockAlone(t *testing.T) {
-	system := cli.NewActorSystem()
-	defer system.Shutdown()
 	synctest.Test(t, func(t *testing.T) {
-		engine, err := actors.Start(system, actors.Config{})
+		engine, err := actors.Start(systemtest.New(t), actors.Config{})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/durable"
-	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 )
 
 // A task writes the file with its name, and reads those of its parents.
@@ -84,13 +84,12 @@ func truePath(tasks []*task) (path []*task) {
 func withHistory(t *testing.T, jobs func(*testing.T, *client.Client)) (dir string) {
 	dir = t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		defer time.Sleep(time.Minute) // for Proto.Actor's log of dead letters
 		journal, err := durable.Open(dir, durable.Config{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer journal.Close()
-		engine, err := actors.Start(cli.NewActorSystem(), actors.Config{Journal: journal})
+		engine, err := actors.Start(systemtest.New(t), actors.Config{Journal: journal})
 		if err != nil {
 			t.Fatal(err)
 		}

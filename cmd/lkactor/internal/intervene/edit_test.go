@@ -5,15 +5,14 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/asynkron/protoactor-go/actor"
-
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 	"github.com/leasekeeper/lkactor/lockactor/record"
 )
 
 func TestEditFencesStalledJobBeforeItReads(t *testing.T) {
-	engine, err := actors.Start(actor.NewActorSystem(), actors.Config{TokenFloor: 10})
+	engine, err := actors.Start(systemtest.New(t), actors.Config{TokenFloor: 10})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/admin"
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/run/guard"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -68,12 +69,11 @@ type harness struct {
 func inBubble(t *testing.T, test func(*testing.T, *harness)) {
 	setEnv(t, "")
 	synctest.Test(t, func(t *testing.T) {
-		system := cli.NewActorSystem()
+		system := systemtest.New(t)
 		engine, err := actors.Start(system, actors.Config{ForgetOnce: true})
 		check(t, err)
 		t.Cleanup(func() {
 			check(t, engine.Stop(context.Background()))
-			system.Shutdown()
 		})
 		h := &harness{t: t, engine: engine.Transport(), start: time.Now()}
 		h.client = h.connect(h.engine.RoundTrip)

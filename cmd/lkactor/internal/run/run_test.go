@@ -20,6 +20,7 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/run/guard"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
@@ -46,8 +47,7 @@ func (o outage) RoundTrip(ctx context.Context, req *pb.Request) (*pb.Response, e
 // (docs/reference/run.md).
 func TestJobToleratesOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		system := cli.NewActorSystem()
-		defer system.Shutdown()
+		system := systemtest.New(t)
 		engine, err := actors.Start(system, actors.Config{})
 		if err != nil {
 			t.Fatal(err)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -12,10 +11,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/asynkron/protoactor-go/actor"
 	"go.opentelemetry.io/otel/metric"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 )
 
 var updateDocs = flag.Bool("update-docs", false, "regenerate the table in docs/guides/monitoring.md")
@@ -65,10 +64,7 @@ func TestMetricsDocument(t *testing.T) {
 	must(err)
 	meter := eagerMeter{provider.Meter("test")}
 	must(new(reloader).exportMetrics(meter))
-	system := actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger {
-		return slog.New(slog.DiscardHandler)
-	}))
-	defer system.Shutdown()
+	system := systemtest.New(t)
 	engine, err := actors.Start(system, actors.Config{Meter: meter})
 	must(err)
 	defer engine.Stop(t.Context())

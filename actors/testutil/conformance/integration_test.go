@@ -2,4 +2,4 @@
 
 package conformance
 
-const fullSize = true
+func init() { fullSize = true }
