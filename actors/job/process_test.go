@@ -1,0 +1,67 @@
+package job_test
+
+import (
+	"context"
+	"log/slog"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/asynkron/protoactor-go/actor"
+
+	"github.com/leasekeeper/lkactor/actors/client"
+	"github.com/leasekeeper/lkactor/actors/job"
+	"github.com/leasekeeper/lkactor/actors/testutil/logtest"
+	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
+)
+
+func TestSchedulerThatStopsAfterDoneLogsNoDeadLetter(t *testing.T) {
+	stopSelf := actor.PropsFromFunc(func(ctx actor.Context) {
+		if _, ok := ctx.Message().(*actor.Started); ok {
+			ctx.Stop(ctx.Self())
+		}
+	})
+	for name, task := range map[string]job.Task{
+		"Func":  {Func: succeed},
+		"Actor": {Actor: func(*client.Group) *actor.Props { return stopSelf }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, h *harness) {
+				var log logtest.Buffer
+				system := systemtest.New(t, systemtest.Logger(slog.New(slog.NewTextHandler(&log, nil))))
+				system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
+					switch ctx.Message().(type) {
+					case *actor.Started:
+						ctx.Spawn(job.Props(h.Client, task))
+					case *actor.Touch:
+						ctx.Send(ctx.Self(), "stop")
+					case string:
+						ctx.Stop(ctx.Self())
+						time.Sleep(time.Second) // the job ends meanwhile, so its Terminated is behind the Stop
+					}
+				}))
+				time.Sleep(time.Minute)
+				wantEqual(t, "dead letters in "+log.String(), count(&log, "DeadLetter"), 0)
+			})
+		})
+	}
+}
+
+func TestPIDOfAnEndedJobBehavesLikeAnyOther(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		root := h.System.Root
+		old, err := root.SpawnNamed(job.Props(h.Client, job.Task{Func: succeed}), "export")
+		check(t, err)
+		wantEqual(t, "ID", old.Id, "export")
+		synctest.Wait()
+		wantError(t, root.RequestFuture(old, &actor.Touch{}, time.Second).Wait(), actor.ErrDeadLetter)
+		check(t, root.StopFuture(old).Wait()) // Watch is answered
+
+		work := func(ctx context.Context, _ *client.Group) error { _ = sleep(ctx, time.Hour); return nil }
+		_, err = root.SpawnNamed(job.Props(h.Client, job.Task{Name: "next", Locks: claims("L"), Func: work}), "export")
+		check(t, err)
+		h.wantLock("L", "next")
+		check(t, root.StopFuture(old).Wait()) // reaches the job that has the name now
+		h.wantLock("L", "")
+	})
+}
