@@ -15,28 +15,32 @@ import (
 	"github.com/leasekeeper/lkactor/actors/graph"
 )
 
-// The work has one request. Polls for runs, and looks at a run's row, follow the clock instead.
+// The work has one request. Polls and heartbeats would add more as time passes, hence the bubble.
 func TestRequestsOfAServedRun(t *testing.T) {
 	h := newHarness(t, postgres)
 	addr, trips := h.startRelay()
-	config, err := pgx.ParseConfig(h.dsn(addr))
-	h.check(err)
-	h.db = stdlib.OpenDB(*config, stdlib.OptionShouldPing(func(context.Context, stdlib.ShouldPingParams) bool { return false }))
-	defer h.db.Close()
-	h.db.SetMaxOpenConns(1) // so that each statement is prepared once
-	l := h.ledger()
-	rs, task := graph.RunsOf(l, h.table), h.row(l, "a")
-	task.Name = "a"
-	ended := h.serve(rs, graph.Graph{Tasks: []graph.Task{task}}, 16)
-	h.complete(rs, ended, "warm")
+	h.inBubble(func(h *harness) {
+		config, err := pgx.ParseConfig(h.dsn(addr))
+		h.check(err)
+		db := stdlib.OpenDB(*config, stdlib.OptionShouldPing(func(context.Context, stdlib.ShouldPingParams) bool { return false }))
+		h.Cleanup(func() { db.Close() })
+		db.SetMaxOpenConns(1) // so that each statement is prepared once
+		h.db = db
+		l := h.ledger()
+		rs, task := graph.RunsOf(l, h.table), h.row(l, "a")
+		task.Name = "a"
+		ended := h.serve(rs, graph.Graph{Tasks: []graph.Task{task}}, 16)
+		h.complete(rs, ended, "warm")
 
-	const n = 320
-	before, began := trips.Load(), time.Now()
-	h.complete(rs, ended, numbered(n)...)
-	byClock := 50 + int64(time.Since(began).Seconds()*(5+2*16))
-	if got := trips.Load() - before; got > 11*n+byClock {
-		t.Errorf("%d runs have taken %d requests, of which up to %d follow the clock", n, got, byClock)
-	}
+		const n, forAll = 320, 50 // forAll covers the submission, and statements that are new
+		before := trips.Load()
+		h.complete(rs, ended, numbered(n)...)
+		got := trips.Load() - before
+		h.Logf("%d runs have taken %d requests", n, got)
+		if got > 11*n+forAll {
+			h.Errorf("want at most %d", 11*n+forAll)
+		}
+	})
 }
 
 func TestRunEndsOnlyWithAllItsRecords(t *testing.T) {

@@ -28,9 +28,10 @@ func (h *harness) wide(parts int, timeout time.Duration, work func()) graph.Grap
 
 func TestPartsWaitForAConnectionOutsideTheirTimeout(t *testing.T) {
 	t.Parallel()
-	h := newHarness(t, postgres)
-	h.db.SetMaxOpenConns(4)
-	h.mustRun(h.engine(), h.wide(100, 10*time.Second, func() { time.Sleep(500 * time.Millisecond) }))
+	newHarness(t, postgres).inBubble(func(h *harness) {
+		h.db.SetMaxOpenConns(4)
+		h.mustRun(h.engine(), h.wide(100, 10*time.Second, func() { time.Sleep(500 * time.Millisecond) }))
+	})
 }
 
 func TestOnlyPartsThatHaveBegunFinish(t *testing.T) {
@@ -65,8 +66,9 @@ func TestOnlyPartsThatHaveBegunFinish(t *testing.T) {
 	}
 }
 
+// A query that takes 5 s makes room for another, hence the bubble.
 func TestFanOutTakesFewConnections(t *testing.T) {
-	forEach(t, []backend{postgres, sqlite}, func(h *harness) {
+	test := func(h *harness) {
 		var most atomic.Int64
 		note := func() {
 			for n := int64(h.db.Stats().InUse); n > most.Load(); {
@@ -80,18 +82,31 @@ func TestFanOutTakesFewConnections(t *testing.T) {
 				g.Tasks = append(g.Tasks, graph.Task{Name: name, Work: upload})
 			}
 		}
-		began := time.Now()
 		h.mustRun(h.engine(), g)
 		want := int64(32 + 8) // transactions and brief queries
 		if h.dialect == sqlfence.SQLite {
 			want = 1
-		} else if time.Since(began) >= 5*time.Second { // a query that takes this long makes room for another
-			want += 24
 		}
 		if most.Load() > want {
 			h.Errorf("it has used %d connections", most.Load())
 		}
-	})
+	}
+	forEach(t, []backend{postgres, sqlite}, func(h *harness) { h.inBubble(test) })
+}
+
+// idleUntilDisconnected returns when the server has closed the connection of tx.
+func (h *harness) idleUntilDisconnected(tx *sql.Tx) {
+	selectID, count := "SELECT pg_backend_pid()", "SELECT count(*) FROM pg_stat_activity WHERE pid = "
+	if h.dialect == sqlfence.MySQL {
+		selectID, count = "SELECT connection_id()", "SELECT count(*) FROM information_schema.processlist WHERE id = "
+	}
+	var id string
+	if tx.QueryRow(selectID).Scan(&id) != nil {
+		return // it has been idle for long enough already
+	}
+	for h.query(count+id) != "0" {
+		time.Sleep(50 * time.Millisecond)
+	}
 }
 
 func TestIdleTransactionUsesUpAnAttempt(t *testing.T) {
@@ -109,11 +124,10 @@ func TestIdleTransactionUsesUpAnAttempt(t *testing.T) {
 			h := newHarness(t, test.backend)
 			h.ledger()
 			h.dsn = func(addr string) string { return test.dsn(addr) + fmt.Sprintf(test.suffix, test.setting) }
-			h = h.connect(h.location)
-			l := sqlfence.NewLedger(h.db, h.dialect)
-			slow := h.insert(l, "slow", func(*sql.Tx) { time.Sleep(3 * time.Second) })
-			silent := graph.Task{Name: "silent", Work: graph.Commit(l, h.table, func(context.Context, graph.Attempt, *sql.Tx) error {
-				time.Sleep(3 * time.Second)
+			l := sqlfence.NewLedger(h.connect(h.location).db, h.dialect)
+			slow := h.insert(l, "slow", h.idleUntilDisconnected)
+			silent := graph.Task{Name: "silent", Work: graph.Commit(l, h.table, func(_ context.Context, _ graph.Attempt, tx *sql.Tx) error {
+				h.idleUntilDisconnected(tx)
 				return nil
 			})}
 			results, _ := graph.Run(h.ctx, h.engine(), h.graph("1", slow, silent))
