@@ -19,7 +19,7 @@ var proxies []string
 // runs in a test binary that is started as a child, so a variable that selects the child's role
 // must not begin with LKACTOR_.
 func Clear() {
-	setting := regexp.MustCompile(`^(LKACTOR_|AWS_|MINIO_|ETCD_|OTEL_|PG|MYSQL_|KUBE)`)
+	setting := regexp.MustCompile(`^(LKACTOR_|AWS_|MINIO_|ETCD_|OTEL_|PG|MYSQL_|KUBE|GOGC$)`)
 	for _, entry := range os.Environ() {
 		name, _, _ := strings.Cut(entry, "=")
 		isProxy := strings.HasSuffix(strings.ToUpper(name), "_PROXY")

@@ -13,6 +13,7 @@ func TestClearRemovesOnlySettings(t *testing.T) {
 		"PGHOSTADDR":       false,
 		"HTTPS_PROXY":      false,
 		"http_proxy":       false,
+		"GOGC":             false,
 		"GOPROXY":          true,
 		"GPG_TTY":          true,
 	} {

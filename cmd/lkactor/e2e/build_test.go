@@ -18,6 +18,9 @@ func build(t *testing.T, flags ...string) string {
 	program := filepath.Join(t.TempDir(), "lkactor")
 	args := slices.Concat([]string{"build", "-o", program}, flags, []string{".."})
 	cmd := exec.Command("go", args...)
+	if slices.Contains(flags, "-race") {
+		cmd.Env = append(os.Environ(), "CGO_ENABLED=1")
+	}
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %v\n%s", cmd, err, out)
 	}

@@ -7,16 +7,19 @@ import (
 	"io"
 	"path/filepath"
 	"strings"
+	"testing"
 )
 
-func init() {
+func TestEndingsInPython(t *testing.T) {
+	var clients []endingClient
 	for _, block := range []string{"lock", "session"} {
-		endingClients = append(endingClients, endingClient{
+		clients = append(clients, endingClient{
 			name:    "Python " + block,
 			applies: func(e ending) bool { return e.python != "-" },
 			start:   func(tr *trial) runningJob { return startPython(tr, block) },
 		})
 	}
+	testEndings(t, clients)
 }
 
 type pythonJob struct{ processJob }

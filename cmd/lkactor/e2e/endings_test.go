@@ -147,13 +147,15 @@ func parseEndings(t *testing.T) []ending {
 	return endings
 }
 
-func TestEndings(t *testing.T) {
+func TestEndings(t *testing.T) { testEndings(t, endingClients) }
+
+func testEndings(t *testing.T, clients []endingClient) {
 	t.Parallel()
 	service := newEndingsService(t)
 	// The trials mostly wait for a keepalive or an expiry, so t.Parallel would run too few at a time.
 	var trials sync.WaitGroup
 	for _, e := range parseEndings(t) {
-		for _, c := range endingClients {
+		for _, c := range clients {
 			if !c.applies(e) {
 				continue
 			}
