@@ -152,15 +152,35 @@ func (m *member) beginStop(ctx actor.Context, stopping *actor.MessageEnvelope) {
 	if !m.hasSpawned {
 		return
 	}
+	m.stopChildren(ctx)
+	m.placeholder = postponeStop(ctx, m.live.Wait, m.patience(ctx))
+}
 
-	// Proto.Actor would neither stop nor await a router's routees, or a child that has reused a name
-	// before its predecessor's Terminated arrived. Stopping a router blocks, hence the goroutines.
+// stopChildren stops every child, because Proto.Actor would neither stop nor await a router's
+// routees, or a child that has reused a name before its predecessor's Terminated arrived.
+func (m *member) stopChildren(ctx actor.Context) {
+	system, self := ctx.ActorSystem(), ctx.Self()
+	running := map[*actor.PID]actor.Process{}
 	for id, pid := range m.children {
-		if process, ok := ctx.ActorSystem().ProcessRegistry.GetLocal(id); ok {
-			m.live.Go(func() { process.Stop(pid) })
+		if process, ok := system.ProcessRegistry.GetLocal(id); ok {
+			running[pid] = process
 		}
 	}
-	m.placeholder = postponeStop(ctx, m.live.Wait, m.patience(ctx))
+	if len(running) == 0 {
+		return
+	}
+
+	// After Stopping, Proto.Actor sends Stop to the children that it knows. That must come first, or
+	// it would be a dead letter. The actor answers this Watch only afterwards.
+	answer := actor.NewFuture(system, probeTimeout)
+	own, _ := system.ProcessRegistry.Get(self)
+	own.SendSystemMessage(self, &actor.Watch{Watcher: answer.PID()})
+	m.live.Go(func() {
+		_ = answer.Wait()
+		for pid, process := range running {
+			m.live.Go(func() { process.Stop(pid) }) // stopping a router blocks
+		}
+	})
 }
 
 // patience returns a function that reports whether to wait another probeTimeout for the actor to

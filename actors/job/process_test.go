@@ -2,7 +2,6 @@ package job_test
 
 import (
 	"context"
-	"log/slog"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -11,8 +10,6 @@ import (
 
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/job"
-	"github.com/leasekeeper/lkactor/actors/testutil/logtest"
-	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 )
 
 func TestSchedulerThatStopsAfterDoneLogsNoDeadLetter(t *testing.T) {
@@ -27,24 +24,53 @@ func TestSchedulerThatStopsAfterDoneLogsNoDeadLetter(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, h *harness) {
-				var log logtest.Buffer
-				system := systemtest.New(t, systemtest.Logger(slog.New(slog.NewTextHandler(&log, nil))))
+				system, log := newLoggingSystem(t)
+				stopped := make(chan struct{})
 				system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 					switch ctx.Message().(type) {
 					case *actor.Started:
 						ctx.Spawn(job.Props(h.Client, task))
-					case *actor.Touch:
+					case *actor.Touch: // follows Done, and the job stops once it has the response
 						ctx.Send(ctx.Self(), "stop")
 					case string:
 						ctx.Stop(ctx.Self())
 						time.Sleep(time.Second) // the job ends meanwhile, so its Terminated is behind the Stop
+					case *actor.Stopped:
+						close(stopped)
 					}
 				}))
+				<-stopped
 				time.Sleep(time.Minute)
-				wantEqual(t, "dead letters in "+log.String(), count(&log, "DeadLetter"), 0)
+				wantEqual(t, "dead letters in "+log.String(), count(log, "DeadLetter"), 0)
 			})
 		})
 	}
+}
+
+func TestTaskThatStopsWithItsChildrenLogsNoDeadLetter(t *testing.T) {
+	// The pause gives the children time to end before Proto.Actor sends Stop to them.
+	pause := actor.WithReceiverMiddleware(func(next actor.ReceiverFunc) actor.ReceiverFunc {
+		return func(ctx actor.ReceiverContext, envelope *actor.MessageEnvelope) {
+			next(ctx, envelope)
+			if _, ok := envelope.Message.(*actor.Stopping); ok {
+				time.Sleep(time.Millisecond)
+			}
+		}
+	})
+	props := actor.PropsFromFunc(func(ctx actor.Context) {
+		if _, ok := ctx.Message().(*actor.Started); ok {
+			ctx.Spawn(actor.PropsFromFunc(idle))
+			ctx.Stop(ctx.Self())
+		}
+	}, pause)
+	inBubble(t, func(t *testing.T, h *harness) {
+		system, log := newLoggingSystem(t)
+		task := job.Task{Locks: claims("L"), Actor: func(*client.Group) *actor.Props { return props }}
+		system.Root.Spawn(job.Props(h.Client, task))
+		time.Sleep(time.Minute)
+		wantEqual(t, "next token", h.hold("next", "L").Token(), 2)
+		wantEqual(t, "dead letters in "+log.String(), count(log, "DeadLetter|failed"), 0)
+	})
 }
 
 func TestPIDOfAnEndedJobBehavesLikeAnyOther(t *testing.T) {
