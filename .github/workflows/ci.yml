@@ -17,7 +17,8 @@ jobs:
       matrix:
         stage: [test, lint, generate, integration, race, protoactor]
     runs-on: ubuntu-latest
-    timeout-minutes: 40
+    # These exceed the timeouts of go test in .ci/run, so that a test that hangs prints its stacks.
+    timeout-minutes: ${{ matrix.stage == 'integration' && 80 || 45 }}
     container:
       image: golang:1.27-bookworm # .ci/run installs Debian packages
       options: --privileged --init # the integration tests create namespaces and containers
@@ -55,6 +56,7 @@ jobs:
 
   vulnerabilities:
     runs-on: ubuntu-latest
+    timeout-minutes: 15
     steps:
       - uses: actions/checkout@v7
       - uses: actions/setup-go@v7
@@ -64,6 +66,7 @@ jobs:
 
   snapshot:
     runs-on: ubuntu-latest
+    timeout-minutes: 45 # six platforms
     steps:
       - uses: actions/checkout@v7
         with:
