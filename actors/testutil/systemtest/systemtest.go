@@ -21,11 +21,14 @@ import (
 func New(t testing.TB, options ...actor.ConfigOption) *actor.ActorSystem {
 	defaults := []actor.ConfigOption{
 		Logger(slog.New(slog.DiscardHandler)),
-		actor.WithDeadLetterThrottleInterval(time.Millisecond), // or goleak would find the goroutine
+		// With the default of a second, goleak would find the throttle's goroutine.
+		actor.WithDeadLetterThrottleInterval(time.Millisecond),
 	}
 	system := actor.NewActorSystem(append(defaults, options...)...)
 	t.Cleanup(func() {
-		system.Shutdown()
+		if !system.IsStopped() { // a second Shutdown would panic
+			system.Shutdown()
+		}
 		if inBubble() {
 			time.Sleep(time.Minute)
 		}

@@ -38,7 +38,6 @@ type runningJob interface {
 	finish()
 }
 
-// The integration tag adds Python.
 var endingClients = []endingClient{
 	{"Client.Run", appliesToGo, startRun},
 	{"Task.Func", appliesToGo, startFunc},

@@ -159,8 +159,8 @@ func testEndings(t *testing.T, clients []endingClient) {
 			if !c.applies(e) {
 				continue
 			}
-			service.starting <- struct{}{}
-			hasStarted := sync.OnceFunc(func() { <-service.starting })
+			starting <- struct{}{}
+			hasStarted := sync.OnceFunc(func() { <-starting })
 			trials.Go(func() {
 				defer hasStarted()
 				t.Run(c.name+"/"+e.String(), func(t *testing.T) {

@@ -119,13 +119,15 @@ type waitEvent struct {
 	queued func(*trial, runningJob) // nil if the job does not queue
 }
 
+// starting has an element for each job that is starting, in any test of the endings.
+var starting = make(chan struct{}, maxStarting)
+
 // An endingsService is the server that all trials share.
 type endingsService struct {
 	address  string
 	cacheDir string // for the clients
 	client   *client.Client
 	recorded *historyReader
-	starting chan struct{} // has an element for each job that is starting
 	trials   atomic.Int64
 }
 
@@ -139,7 +141,6 @@ func newEndingsService(t *testing.T) *endingsService {
 			service:  pbconnect.NewAdminServiceClient(http.DefaultClient, "http://"+address),
 			outcomes: make(map[string]string),
 		},
-		starting: make(chan struct{}, maxStarting),
 	}
 }
 

@@ -36,9 +36,7 @@ func newEngine(t *testing.T) *actors.Engine {
 	system := systemtest.New(t)
 	engine, err := actors.Start(system, actors.Config{ForgetOnce: true, TokenFloor: actors.NoTokenFloor})
 	check(t, err)
-	t.Cleanup(func() {
-		check(t, engine.Stop(context.Background()))
-	})
+	t.Cleanup(func() { check(t, engine.Stop(context.Background())) })
 	return engine
 }
 

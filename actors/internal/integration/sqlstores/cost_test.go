@@ -32,13 +32,13 @@ func TestRequestsOfAServedRun(t *testing.T) {
 		ended := h.serve(rs, graph.Graph{Tasks: []graph.Task{task}}, 16)
 		h.complete(rs, ended, "warm")
 
-		const n, forAll = 320, 50 // forAll covers the submission, and statements that are new
+		const n, overhead = 320, 50 // the overhead is the submission, and statements that are new
 		before := trips.Load()
 		h.complete(rs, ended, numbered(n)...)
 		got := trips.Load() - before
 		h.Logf("%d runs have taken %d requests", n, got)
-		if got > 11*n+forAll {
-			h.Errorf("want at most %d", 11*n+forAll)
+		if got > 11*n+overhead {
+			h.Errorf("want at most %d", 11*n+overhead)
 		}
 	})
 }

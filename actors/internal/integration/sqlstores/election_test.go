@@ -80,8 +80,9 @@ func (h *harness) contend(e sqlfence.Election, drainsAtOnce bool) *contender {
 		close(c.drained)
 	}
 	config := actors.Config{Logger: slog.New(slog.NewTextHandler(c, nil))}
+	system := systemtest.New(h)
 	go func() {
-		c.result <- actors.Lead(ctx, systemtest.New(h), config, e, func(ctx context.Context, locks *client.Client) error {
+		c.result <- actors.Lead(ctx, system, config, e, func(ctx context.Context, locks *client.Client) error {
 			_ = locks.WithLock(ctx, "L", func(_ context.Context, l *client.Lease) error { c.token.Store(int64(l.Token())); return nil })
 			c.terms.Add(1)
 			c.leading.Store(true)

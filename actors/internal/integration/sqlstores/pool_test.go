@@ -96,16 +96,19 @@ func TestFanOutTakesFewConnections(t *testing.T) {
 
 // idleUntilDisconnected returns when the server has closed the connection of tx.
 func (h *harness) idleUntilDisconnected(tx *sql.Tx) {
-	selectID, count := "SELECT pg_backend_pid()", "SELECT count(*) FROM pg_stat_activity WHERE pid = "
+	selectID, selectIsOpen := "SELECT pg_backend_pid()", "SELECT count(*) > 0 FROM pg_stat_activity WHERE pid = "
 	if h.dialect == sqlfence.MySQL {
-		selectID, count = "SELECT connection_id()", "SELECT count(*) FROM information_schema.processlist WHERE id = "
+		selectID, selectIsOpen = "SELECT connection_id()", "SELECT count(*) > 0 FROM information_schema.processlist WHERE id = "
 	}
 	var id string
 	if tx.QueryRow(selectID).Scan(&id) != nil {
 		return // it has been idle for long enough already
 	}
-	for h.query(count+id) != "0" {
-		time.Sleep(50 * time.Millisecond)
+	for isOpen := true; isOpen; time.Sleep(50 * time.Millisecond) {
+		if err := h.db.QueryRowContext(h.ctx, selectIsOpen+id).Scan(&isOpen); err != nil {
+			h.Error(err)
+			return
+		}
 	}
 }
 

@@ -1,4 +1,4 @@
-"""The Python job of TestEndings. It prints what its work learns, and what leaves its block."""
+"""The Python job of TestEndingsInPython. It prints what its work learns, and what leaves its block."""
 
 import argparse
 import sys

@@ -72,9 +72,7 @@ func inBubble(t *testing.T, test func(*testing.T, *harness)) {
 		system := systemtest.New(t)
 		engine, err := actors.Start(system, actors.Config{ForgetOnce: true})
 		check(t, err)
-		t.Cleanup(func() {
-			check(t, engine.Stop(context.Background()))
-		})
+		t.Cleanup(func() { check(t, engine.Stop(context.Background())) })
 		h := &harness{t: t, engine: engine.Transport(), start: time.Now()}
 		h.client = h.connect(h.engine.RoundTrip)
 		test(t, h)
