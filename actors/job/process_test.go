@@ -2,6 +2,7 @@ package job_test
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -89,5 +90,20 @@ func TestPIDOfAnEndedJobBehavesLikeAnyOther(t *testing.T) {
 		h.wantLock("L", "next")
 		check(t, root.StopFuture(old).Wait()) // reaches the job that has the name now
 		h.wantLock("L", "")
+	})
+}
+
+func TestEndedJobLeavesNoProcess(t *testing.T) {
+	inBubble(t, func(t *testing.T, h *harness) {
+		_, err := h.System.Root.SpawnNamed(job.Props(h.Client, job.Task{Func: succeed}), "export")
+		check(t, err)
+		synctest.Wait()
+		for _, shard := range h.System.ProcessRegistry.LocalPIDs.LocalPIDs {
+			shard.IterCb(func(id string, _ any) {
+				if strings.HasPrefix(id, "export") {
+					t.Errorf("process %s leaked", id)
+				}
+			})
+		}
 	})
 }

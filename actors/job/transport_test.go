@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
+	"go.uber.org/goleak"
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/admin"
@@ -117,4 +118,14 @@ func TestTransportLeavesNothingBehind(t *testing.T) {
 			wantEqual(t, "registered", registered, false)
 		}
 	})
+}
+
+// This uses no bubble, whose last minute would let a goroutine end unnoticed.
+func TestTransportLeavesNoGoroutine(t *testing.T) {
+	system := systemtest.New(t)
+	respond := on[*pb.Request](func(ctx actor.Context) { ctx.Respond(new(pb.Response)) })
+	engine := system.Root.Spawn(actor.PropsFromFunc(respond))
+	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
+	_, err := job.NewTransport(system, engine).RoundTrip(t.Context(), new(pb.Request))
+	check(t, err)
 }

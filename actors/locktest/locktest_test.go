@@ -160,12 +160,3 @@ func TestMistakesFail(t *testing.T) {
 		})
 	}
 }
-
-func TestCodeUnderTestMayShutTheSystemDown(t *testing.T) {
-	locktest.Run(t, func(t *testing.T, env *locktest.Env) {
-		if env.System.IsStopped() {
-			t.Fatal("the system is stopped already")
-		}
-		env.System.Shutdown() // a second call by Run would panic
-	})
-}

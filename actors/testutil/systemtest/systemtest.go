@@ -11,8 +11,7 @@ import (
 	cmap "github.com/orcaman/concurrent-map"
 )
 
-// New returns an actor system that is shut down when the test ends. It logs nothing, unless the
-// options include [Logger].
+// New returns an actor system that logs nothing, unless the options include [Logger].
 //
 // A test that uses a synctest bubble must call New inside the bubble, with the bubble's t. After a
 // dead letter, Proto.Actor throttles its log with a goroutine that nothing can stop, and a bubble
@@ -24,16 +23,10 @@ func New(t testing.TB, options ...actor.ConfigOption) *actor.ActorSystem {
 		// With the default of a second, goleak would find the throttle's goroutine.
 		actor.WithDeadLetterThrottleInterval(time.Millisecond),
 	}
-	system := actor.NewActorSystem(append(defaults, options...)...)
-	t.Cleanup(func() {
-		if !system.IsStopped() { // a second Shutdown would panic
-			system.Shutdown()
-		}
-		if inBubble() {
-			time.Sleep(time.Minute)
-		}
-	})
-	return system
+	if inBubble() {
+		t.Cleanup(func() { time.Sleep(time.Minute) })
+	}
+	return actor.NewActorSystem(append(defaults, options...)...)
 }
 
 // inBubble reports whether the clock is that of a synctest bubble, which has no monotonic reading.

@@ -6,7 +6,9 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -15,10 +17,10 @@ import (
 	"github.com/leasekeeper/lkactor/actors/graph"
 )
 
-// The work has one request. Polls and heartbeats would add more as time passes, hence the bubble.
-func TestRequestsOfAServedRun(t *testing.T) {
+// countRequests runs test in a bubble, on one connection to PostgreSQL whose requests it counts.
+func countRequests(t *testing.T, test func(h *harness, requests *atomic.Int64)) {
 	h := newHarness(t, postgres)
-	addr, trips := h.startRelay()
+	addr, requests := h.startRelay()
 	h.inBubble(func(h *harness) {
 		config, err := pgx.ParseConfig(h.dsn(addr))
 		h.check(err)
@@ -26,20 +28,46 @@ func TestRequestsOfAServedRun(t *testing.T) {
 		h.Cleanup(func() { db.Close() })
 		db.SetMaxOpenConns(1) // so that each statement is prepared once
 		h.db = db
+		test(h, requests)
+	})
+}
+
+// The work has one request, and takes no time.
+func TestRequestsOfAServedRun(t *testing.T) {
+	countRequests(t, func(h *harness, requests *atomic.Int64) {
 		l := h.ledger()
 		rs, task := graph.RunsOf(l, h.table), h.row(l, "a")
 		task.Name = "a"
 		ended := h.serve(rs, graph.Graph{Tasks: []graph.Task{task}}, 16)
 		h.complete(rs, ended, "warm")
 
-		const n, overhead = 320, 50 // the overhead is the submission, and statements that are new
-		before := trips.Load()
+		const n = 320
+		const overhead = 50 // for the submission, and for preparing statements
+		before := requests.Load()
 		h.complete(rs, ended, numbered(n)...)
-		got := trips.Load() - before
-		h.Logf("%d runs have taken %d requests", n, got)
-		if got > 11*n+overhead {
-			h.Errorf("want at most %d", 11*n+overhead)
+		if got := requests.Load() - before; got > 11*n+overhead {
+			h.Errorf("%d runs have taken %d requests, want at most %d", n, got, 11*n+overhead)
 		}
+	})
+}
+
+func TestRequestsWhileATaskWorks(t *testing.T) {
+	countRequests(t, func(h *harness, requests *atomic.Int64) {
+		l := h.ledger()
+		work := func(context.Context, graph.Attempt) error { time.Sleep(10 * time.Second); return nil }
+		rs, task := graph.RunsOf(l, h.table), graph.Task{Name: "a", Work: graph.Checkpoint(l, h.table, work)}
+		ended := h.serve(rs, graph.Graph{Tasks: []graph.Task{task}}, 16)
+		h.check(rs.Submit(h.ctx, "1"))
+		synctest.Sleep(2 * time.Second)
+
+		// In each second, the service polls five times for new runs, and reads the run's row twice.
+		const seconds, perSecond = 2, 5 + 2
+		before := requests.Load()
+		synctest.Sleep(seconds * time.Second)
+		if got := requests.Load() - before; got > seconds*perSecond {
+			h.Errorf("%d s have taken %d requests, want at most %d", seconds, got, seconds*perSecond)
+		}
+		h.wantEnd(ended, "1", graph.RunDone)
 	})
 }
 
