@@ -171,7 +171,8 @@ func (m *member) stopChildren(ctx actor.Context) {
 	}
 
 	// After Stopping, Proto.Actor sends Stop to the children that it knows. That must come first, or
-	// it would be a dead letter. The actor answers this Watch only afterwards.
+	// it would be a dead letter. The actor answers this Watch only afterwards. If a restart has
+	// crossed the stop, there is no answer, and the future times out.
 	answer := actor.NewFuture(system, probeTimeout)
 	own, _ := system.ProcessRegistry.Get(self)
 	own.SendSystemMessage(self, &actor.Watch{Watcher: answer.PID()})
