@@ -10,7 +10,7 @@ import (
 	"go.opentelemetry.io/otel/metric/noop"
 
 	"github.com/leasekeeper/lkactor/actors"
-	"github.com/leasekeeper/lkactor/actors/testutil/reference"
+	"github.com/leasekeeper/lkactor/actors/internal/model/reference"
 	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 )
 

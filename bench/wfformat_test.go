@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/plumbing/usertext"
 	"github.com/leasekeeper/lkactor/actors/testutil/texttest"
-	"github.com/leasekeeper/lkactor/actors/usertext"
 )
 
 // maxRuntime keeps the sum of all run times far from an overflow.

@@ -14,8 +14,8 @@ import (
 	"github.com/google/uuid"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/leasekeeper/lkactor/actors/client/transport"
 	"github.com/leasekeeper/lkactor/actors/internal/resolve"
+	"github.com/leasekeeper/lkactor/actors/plumbing/transport"
 	"github.com/leasekeeper/lkactor/actors/testutil/logtest"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/client/transport"
+	"github.com/leasekeeper/lkactor/actors/plumbing/transport"
 	"github.com/leasekeeper/lkactor/actors/server"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"

@@ -8,8 +8,8 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/leasekeeper/lkactor/actors/client/transport"
 	"github.com/leasekeeper/lkactor/actors/internal/timing"
+	"github.com/leasekeeper/lkactor/actors/plumbing/transport"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 

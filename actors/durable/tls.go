@@ -8,8 +8,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/leasekeeper/lkactor/actors/certs"
-	"github.com/leasekeeper/lkactor/actors/usertext"
+	"github.com/leasekeeper/lkactor/actors/plumbing/certs"
+	"github.com/leasekeeper/lkactor/actors/plumbing/usertext"
 )
 
 // LoadTLS returns a value for [Cluster.TLS] from a member's folder in the output of "lkactor

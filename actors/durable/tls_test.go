@@ -14,11 +14,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leasekeeper/lkactor/actors/certs"
 	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/join"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/member"
 	"github.com/leasekeeper/lkactor/actors/durable/internal/peer"
+	"github.com/leasekeeper/lkactor/actors/plumbing/certs"
 )
 
 // An authority issues certificates for the loopback address.

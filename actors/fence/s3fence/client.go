@@ -16,7 +16,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"github.com/leasekeeper/lkactor/actors/usertext"
+	"github.com/leasekeeper/lkactor/actors/plumbing/usertext"
 )
 
 // roleTimeout limits each request for role credentials. Outside EC2, packets to the instance

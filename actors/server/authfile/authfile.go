@@ -22,8 +22,8 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/leasekeeper/lkactor/actors"
+	"github.com/leasekeeper/lkactor/actors/plumbing/usertext"
 	"github.com/leasekeeper/lkactor/actors/server"
-	"github.com/leasekeeper/lkactor/actors/usertext"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/leasekeeper/lkactor/actors/client/transport"
+	"github.com/leasekeeper/lkactor/actors/plumbing/transport"
 	"github.com/leasekeeper/lkactor/sequencer/pb/pbconnect"
 )
 

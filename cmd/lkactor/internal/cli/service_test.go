@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/client"
-	"github.com/leasekeeper/lkactor/actors/client/transport"
+	"github.com/leasekeeper/lkactor/actors/plumbing/transport"
 )
 
 func check(t *testing.T, err error) {

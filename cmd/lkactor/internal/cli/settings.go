@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/leasekeeper/lkactor/actors/usertext"
+	"github.com/leasekeeper/lkactor/actors/plumbing/usertext"
 )
 
 // CheckSettings returns an error if a flag or an LKACTOR_* variable ends in a carriage return, and

@@ -45,7 +45,7 @@ func TestRunMatchesReplay(t *testing.T) {
 		"invalid operations": `[1, [], ["lock", 0], ["acquire", 0, "a", "L", 0], ["read", 0, "\ud800", "k"]]`,
 		"several batches":    "[" + strings.Repeat(inspect+",", 5000) + inspect + "]",
 	}
-	files, err := filepath.Glob("../../../../actors/testutil/reference/testdata/cases/*.json")
+	files, err := filepath.Glob("../../../../actors/internal/model/reference/testdata/cases/*.json")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("found no cases: %v", err)
 	}

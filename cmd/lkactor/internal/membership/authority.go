@@ -14,7 +14,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leasekeeper/lkactor/actors/usertext"
+	"github.com/leasekeeper/lkactor/actors/plumbing/usertext"
 )
 
 // This file creates the CAs and certificates that "lkactor cluster init" and "update" write.

@@ -14,9 +14,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/leasekeeper/lkactor/actors/certs"
+	"github.com/leasekeeper/lkactor/actors/plumbing/certs"
+	"github.com/leasekeeper/lkactor/actors/plumbing/usertext"
 	"github.com/leasekeeper/lkactor/actors/server/authfile"
-	"github.com/leasekeeper/lkactor/actors/usertext"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 )

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/leasekeeper/lkactor/actors/certs"
+	"github.com/leasekeeper/lkactor/actors/plumbing/certs"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 )
 

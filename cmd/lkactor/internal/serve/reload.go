@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/leasekeeper/lkactor/actors/usertext"
+	"github.com/leasekeeper/lkactor/actors/plumbing/usertext"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 )
 

@@ -7,7 +7,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/leasekeeper/lkactor/actors/certs"
+	"github.com/leasekeeper/lkactor/actors/plumbing/certs"
 )
 
 // tlsConfig returns the configuration of the clients' port, or nil for plaintext.

@@ -5,7 +5,7 @@ import (
 	"runtime/debug"
 	"testing"
 
-	"github.com/leasekeeper/lkactor/actors/testutil/randomlog"
+	"github.com/leasekeeper/lkactor/actors/internal/model/randomlog"
 	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 )
 

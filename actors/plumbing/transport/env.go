@@ -10,8 +10,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/leasekeeper/lkactor/actors/certs"
-	"github.com/leasekeeper/lkactor/actors/usertext"
+	"github.com/leasekeeper/lkactor/actors/plumbing/certs"
+	"github.com/leasekeeper/lkactor/actors/plumbing/usertext"
 )
 
 // This file builds a Config from the LKACTOR_* variables and a command's flags, so that programs

@@ -6,7 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/leasekeeper/lkactor/actors/testutil/reference"
+	"github.com/leasekeeper/lkactor/actors/internal/model/reference"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/leasekeeper/lkactor/actors/testutil/randomlog"
+	"github.com/leasekeeper/lkactor/actors/internal/model/randomlog"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/pb"
 )

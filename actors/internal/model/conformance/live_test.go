@@ -9,8 +9,8 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/leasekeeper/lkactor/actors/testutil/randomlog"
-	"github.com/leasekeeper/lkactor/actors/testutil/reference"
+	"github.com/leasekeeper/lkactor/actors/internal/model/randomlog"
+	"github.com/leasekeeper/lkactor/actors/internal/model/reference"
 	"github.com/leasekeeper/lkactor/sequencer/access"
 	"github.com/leasekeeper/lkactor/sequencer/machine"
 	"github.com/leasekeeper/lkactor/sequencer/machine/machinetest"

@@ -13,8 +13,8 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"github.com/leasekeeper/lkactor/actors/testutil/randomlog"
-	"github.com/leasekeeper/lkactor/actors/testutil/reference"
+	"github.com/leasekeeper/lkactor/actors/internal/model/randomlog"
+	"github.com/leasekeeper/lkactor/actors/internal/model/reference"
 )
 
 const logsPerProfile = 200

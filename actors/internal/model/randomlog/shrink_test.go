@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leasekeeper/lkactor/actors/testutil/randomlog"
-	"github.com/leasekeeper/lkactor/actors/testutil/reference"
+	"github.com/leasekeeper/lkactor/actors/internal/model/randomlog"
+	"github.com/leasekeeper/lkactor/actors/internal/model/reference"
 )
 
 func TestShrink(t *testing.T) {

@@ -6,5 +6,5 @@
 // more logs and check that they reach every special case of the rules. To try more or different
 // ones:
 //
-//	go test ./actors/testutil/conformance -scale 20 -seed 1000000
+//	go test ./actors/internal/model/conformance -scale 20 -seed 1000000
 package conformance
