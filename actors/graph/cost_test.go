@@ -13,7 +13,8 @@ import (
 	"github.com/leasekeeper/lkactor/actors/graph"
 )
 
-// This file tests the shortcuts that make a run cheap, and what can come between their steps.
+// This file tests the shortcuts that save a run queries, such as reusing polled rows and sharing
+// input checks. Most tests change the database between two steps of a shortcut.
 
 func TestSubmitWakesTheService(t *testing.T) {
 	withShop(t, func(s *shop) {
@@ -25,7 +26,7 @@ func TestSubmitWakesTheService(t *testing.T) {
 	})
 }
 
-func TestKeptRowsLetNoBackfillPass(t *testing.T) {
+func TestPolledBackfillDoesNotPassANewSubmission(t *testing.T) {
 	withShop(t, func(s *shop) {
 		s.check(s.runs.Backfill(s.Context(), "b1", "b2"))
 		s.breakWork("b1 a", sleep(50*time.Millisecond))
@@ -80,7 +81,8 @@ func TestRestoreBeforeTheLastWriteIsNoSuccess(t *testing.T) {
 	})
 }
 
-// join returns n Commits, a join, and n tasks from after.
+// join returns a graph with n Commit tasks that call before, a join that depends on them all, and n
+// tasks that follow the join. The function after builds each following task.
 func (s *shop) join(n int, before workFunc, after func(name string) graph.Task) graph.Graph {
 	g, join := night(), graph.Task{Name: "join"}
 	for i := range n {
@@ -103,14 +105,18 @@ func TestChecksAfterAJoinAreNotQuadratic(t *testing.T) {
 	})
 }
 
-func TestWitnessNoticesARestore(t *testing.T) {
+// A task with many inputs may check only the record of a sibling, which is a finished task with the
+// same inputs. That shorter check must still detect a restore.
+func TestSiblingCheckNoticesARestore(t *testing.T) {
 	withShop(t, func(s *shop) {
 		var backup contents
 		save := sync.OnceFunc(func() { backup = s.db.backup() })
 		calls := 0
 		g := s.join(20, func(context.Context, graph.Attempt) error { save(); return nil }, func(name string) graph.Task {
 			return s.commitOf(name, func(context.Context, graph.Attempt) error {
-				if calls++; calls == 3 { // the transaction survives, as in a restore by SQL
+				// The open transaction survives, as it does when a dump is restored with SQL
+				// statements.
+				if calls++; calls == 3 {
 					s.db.do(func() { s.db.contents = backup.clone() })
 				}
 				return nil
@@ -118,11 +124,14 @@ func TestWitnessNoticesARestore(t *testing.T) {
 		})
 		g.Parallel = 1
 		_, err := graph.Run(s.Context(), s.env.Client, g)
-		s.check(err) // a record without its inputs would fail those
+		// If a task had been recorded without its inputs, the input tasks would have failed the
+		// run.
+		s.check(err)
 	})
 }
 
-// Such a graph presents no token, so its claim must read it.
+// A graph without records never stores its token in the ledger. So the run attempt can detect a
+// newer engine only by reading the ledger's token when it takes ownership of the row.
 func TestGraphWithoutRecordsNoticesANewerEngine(t *testing.T) {
 	withShop(t, func(s *shop) {
 		s.submit("1")
@@ -153,8 +162,9 @@ func TestSharedCheckAnswersNoLaterRequest(t *testing.T) {
 	})
 }
 
-// The inputs of both tasks begin with the same one, but a restore takes only that of the second.
-func TestWitnessVouchesOnlyForTheSameInputs(t *testing.T) {
+// The tasks first and second share twenty inputs, but second also depends on late. A restore loses
+// the record of late and keeps the record of first, so first must not count as a sibling of second.
+func TestSiblingMustHaveTheSameInputs(t *testing.T) {
 	withShop(t, func(s *shop) {
 		var backup contents
 		var g graph.Graph
@@ -170,11 +180,13 @@ func TestWitnessVouchesOnlyForTheSameInputs(t *testing.T) {
 		second := s.commitOf("second", func(context.Context, graph.Attempt) error { restore(); return nil })
 		first.After, late.After, second.After = common, []string{"first"}, append([]string{"late"}, common...)
 		_, err := graph.Run(s.Context(), s.env.Client, night(append(g.Tasks, first, late, second)...))
-		s.check(err) // a record without its inputs would fail those
+		// If a task had been recorded without its inputs, the input tasks would have failed the
+		// run.
+		s.check(err)
 	})
 }
 
-func TestKeptRowsDoNotPassARedo(t *testing.T) {
+func TestPolledRunsDoNotPassARedo(t *testing.T) {
 	withShop(t, func(s *shop) {
 		s.submit("1", "2", "3", "4")
 		defer s.serve(graph.Service{Overlap: 1}, s.task("a"))()
@@ -184,7 +196,7 @@ func TestKeptRowsDoNotPassARedo(t *testing.T) {
 	})
 }
 
-func TestFailedTaskIsNoWitness(t *testing.T) {
+func TestFailedTaskDoesNotCountAsASibling(t *testing.T) {
 	withShop(t, func(s *shop) {
 		calls := 0
 		g := s.join(20, sleep(0), func(name string) graph.Task {
@@ -202,8 +214,9 @@ func TestFailedTaskIsNoWitness(t *testing.T) {
 	})
 }
 
-// A row that is submitted again has the revision 0 again, but another turn.
-func TestClaimKeepsTheTurnOfAResubmittedRun(t *testing.T) {
+// After a restore, a run that is submitted again has revision 0, like the row that the service
+// polled earlier, but a different position. Starting the run must not write the old position back.
+func TestStartKeepsThePositionOfAResubmittedRun(t *testing.T) {
 	withShop(t, func(s *shop) {
 		backup := s.db.backup()
 		s.submit("x", "y", "1")

@@ -10,7 +10,8 @@ import (
 	"github.com/leasekeeper/lkactor/actors/internal/runs"
 )
 
-// setCrashes leaves a run as if it were under way in one further crash.
+// setCrashes stores a crash count in the row of a run, and leaves the row owned by a dead process.
+// The next run attempt therefore counts one more crash.
 func (s *shop) setCrashes(name, id string, crashes int64) {
 	s.db.do(func() {
 		row := s.db.runs[[2]string{name, id}]
@@ -31,7 +32,7 @@ func TestResumeForgetsTheCrashes(t *testing.T) {
 	})
 }
 
-func TestSuspectsOfAllGraphsTakeTurns(t *testing.T) {
+func TestCrashLoopsOfAllGraphsAreRetriedOneAtATime(t *testing.T) {
 	withShop(t, func(s *shop) {
 		other := &shop{T: s.T, env: s.env, db: s.db, runs: graph.RunsOf(s.db, "other")}
 		s.submit("1", "2")
@@ -84,7 +85,7 @@ func TestWorkThatCrashesTheDatabaseBecomesEverRarer(t *testing.T) {
 	})
 }
 
-func TestSuspectPassesItsTurnOnOnceItHasARecord(t *testing.T) {
+func TestNextCrashLoopIsRetriedOnceTheFirstRecordsATask(t *testing.T) {
 	withShop(t, func(s *shop) {
 		s.submit("1", "2")
 		s.setCrashes("g", "1", 3)
@@ -110,7 +111,7 @@ func TestRestoreCountsAsNoCrash(t *testing.T) {
 	})
 }
 
-func TestRunThatIsNoSuspectFreesNoTurn(t *testing.T) {
+func TestHealthyRunDoesNotLetASecondCrashLoopStart(t *testing.T) {
 	withShop(t, func(s *shop) {
 		s.submit("1", "2", "3")
 		s.setCrashes("g", "1", 3)

@@ -19,8 +19,8 @@ import (
 	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 )
 
-// forEachFailingQuery calls test with a day that is half done, and lets one further query fail each
-// time, until test no longer reaches that query.
+// forEachFailingQuery calls test repeatedly, each time with a new run that is half done. In the nth
+// call, the nth query fails. It stops when test makes fewer than n queries.
 func forEachFailingQuery(t *testing.T, test func(s *shop, tasks []graph.Task)) {
 	for n, isReached := 1, true; isReached; n++ {
 		withShop(t, func(s *shop) {

@@ -12,7 +12,8 @@ import (
 	"github.com/leasekeeper/lkactor/actors/locktest"
 )
 
-// An embeddingLedger could change the names of the records.
+// An embeddingLedger is a user's wrapper around a ledger. Graphs reject such wrappers, because a
+// wrapper could change the keys of the records.
 type embeddingLedger struct{ graph.Ledger[int] }
 
 func TestOtherLedgersAreRefusedBeforeAnyWork(t *testing.T) {
@@ -36,7 +37,7 @@ func TestSecondDatabaseHasItsOutputOnceAfterACrashAndARedo(t *testing.T) {
 		var second locktest.Ledger[int]
 		var source string
 		var rows []string
-		crash := failing(1) // between the two records
+		crash := failing(1) // after the second database commits, but before the task is recorded
 		load := func(ctx context.Context, a graph.Attempt) error {
 			tokens := map[string]client.Token{a.Lease("far").Scope(): a.Lease("far").Token()}
 			if err := second.Undo(ctx, "g/far", a.ID, tokens, func(int) error { rows = nil; return nil }); err != nil {

@@ -15,7 +15,7 @@ func TestRedoneBackfillGoesBeforeLaterDays(t *testing.T) {
 		s.release("1 a, 2 a", s.task("a"))
 		s.submit("3")
 		s.release("3 a", s.task("a"))
-		s.resume("1") // so it is not done when it is redone
+		s.resume("1") // so that run 1 is unfinished when Redo is called
 		for _, day := range []string{"1", "2", "3"} {
 			s.redo(day, "")
 		}
@@ -42,7 +42,8 @@ func TestSubmitTakesOverAWaitingBackfill(t *testing.T) {
 	})
 }
 
-// A slowWriter takes a minute for each change of a run, in which a service can act on the last.
+// A slowWriter takes a minute to update each run, which gives a service time to react to the
+// previous update.
 type slowWriter struct{ *database }
 
 func (w slowWriter) Runs() runs.Store { return slowTable{w.database.Runs()} }

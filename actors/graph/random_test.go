@@ -12,8 +12,9 @@ import (
 	"github.com/leasekeeper/lkactor/actors/locktest"
 )
 
-// TestRandomGraphs interrupts runs and deletes records. Whenever a run succeeds, each task must have
-// run last after the last beginning of each of its parents.
+// TestRandomGraphs interrupts runs and deletes records. Whenever a run succeeds, no task may have
+// stale input: the latest attempt of each parent must have succeeded, and must have started before
+// the latest attempt of the task.
 func TestRandomGraphs(t *testing.T) {
 	successes := 0
 	for seed := range uint64(100) {

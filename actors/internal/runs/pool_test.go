@@ -9,23 +9,23 @@ import (
 
 func TestBlockedQueriesMakeRoomAfterFiveSeconds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		gate := NewPool(0, false).Check
-		var begun atomic.Int64
+		limiter := NewPool(0, false).Check
+		var started atomic.Int64
 		blocked := func() error {
-			begun.Add(1)
+			started.Add(1)
 			<-t.Context().Done()
 			return nil
 		}
 		for range 100 {
-			go gate.Do(t.Context(), blocked)
+			go limiter.Do(t.Context(), blocked)
 		}
 		synctest.Sleep(5*time.Second - 1)
-		if got := begun.Load(); got != 8 {
-			t.Errorf("%d queries have begun within 5 s, want 8", got)
+		if got := started.Load(); got != 8 {
+			t.Errorf("%d queries have started within 5 s, want 8", got)
 		}
 		synctest.Sleep(time.Minute)
-		if got := begun.Load(); got != 8+24 {
-			t.Errorf("%d queries have begun in the end, want %d", got, 8+24)
+		if got := started.Load(); got != 8+24 {
+			t.Errorf("%d queries have started in the end, want %d", got, 8+24)
 		}
 	})
 }

@@ -62,7 +62,7 @@ func TestNightFinishesBesideAJobThatCrashesTheProcess(t *testing.T) {
 	}
 }
 
-func TestQueryThatKillsPostgreSQLIsPaused(t *testing.T) {
+func TestQueryThatKillsPostgreSQLCountsAsACrashLoop(t *testing.T) {
 	t.Parallel()
 	h, _ := withOwnServer(t, postgres, sqltest.Postgres)
 	l := h.ledger()

@@ -95,8 +95,8 @@ func (h *harness) contend(e sqlfence.Election, drainsAtOnce bool) *contender {
 	return c
 }
 
-// With this TTL, only a hand-over can end a term.
-func TestLeadIsHandedOverAfterTheDrain(t *testing.T) {
+// The leader's TTL is an hour, so its term can end during the test only if it resigns.
+func TestLeaderResignsAfterTheDrain(t *testing.T) {
 	forEach(t, allBackends, func(h *harness) {
 		first := h.contend(h.election(time.Hour), false)
 		h.await("a leader", first.leading.Load)
@@ -283,15 +283,16 @@ func TestTakeoverYieldsToAConcurrentRenewal(t *testing.T) {
 	<-standby.result
 }
 
-// To the database, the next renewal looks like a delayed request that the hand-over has overtaken.
-func TestRenewalDoesNotUndoAHandOver(t *testing.T) {
+// The test resigns on the leader's behalf. To the database, the leader's next renewal then looks
+// like a delayed request that arrives after the resignation.
+func TestRenewalDoesNotUndoAResignation(t *testing.T) {
 	h := newHarness(t, postgres).newDatabase()
 	holdOnce(t, h.election(3*time.Second), func(term context.Context, _ func() error) {
 		h.exec("UPDATE lkactor_leader SET ttl = 0")
 		undone := func() bool { return h.query("SELECT ttl FROM lkactor_leader") != "0" }
 		h.await("a renewal", func() bool { return term.Err() != nil || undone() })
 		if undone() {
-			t.Error("a renewal has undone the hand-over")
+			t.Error("a renewal has undone the resignation")
 		}
 	})
 }
@@ -302,13 +303,13 @@ func TestTermEndsWithoutWaitingForItsTimer(t *testing.T) {
 	h := newHarness(t, sqlite)
 	for range 10 {
 		synctest.Test(t, func(t *testing.T) {
-			votes, err := sql.Open(h.driver, h.location+"-leader")
+			leaderDB, err := sql.Open(h.driver, h.location+"-leader")
 			if err != nil {
 				t.Fatal(err)
 			}
-			defer votes.Close()
+			defer leaderDB.Close()
 			holdOnce(t, h.election(ttl), func(_ context.Context, check func() error) {
-				if _, err := votes.Exec("DROP TABLE lkactor_leader"); err != nil { // so that renewals fail
+				if _, err := leaderDB.Exec("DROP TABLE lkactor_leader"); err != nil { // so that renewals fail
 					t.Fatal(err)
 				}
 				time.Sleep(ttl * 4 / 5)
@@ -320,8 +321,8 @@ func TestTermEndsWithoutWaitingForItsTimer(t *testing.T) {
 	}
 }
 
-// lib/pq does not return from a silent connection when its context is done.
-func TestSilentConnectionIsReplaced(t *testing.T) {
+// If a connection stops responding, lib/pq does not return even when its context is done.
+func TestUnresponsiveConnectionIsReplaced(t *testing.T) {
 	t.Parallel()
 	h := newHarness(t, postgresPQ)
 	l := h.newLink()
@@ -348,7 +349,7 @@ func TestElectionReachesTheSecondHost(t *testing.T) {
 }
 
 // After a restore, the row of a lost term can hide a successor that still leads.
-func TestLostTermIsNotHandedOver(t *testing.T) {
+func TestDeposedLeaderDoesNotResign(t *testing.T) {
 	t.Parallel()
 	h := newHarness(t, postgres).newDatabase()
 	leader := h.contend(h.election(5*time.Second), false)
@@ -359,6 +360,6 @@ func TestLostTermIsNotHandedOver(t *testing.T) {
 	close(leader.drained)
 	h.await("a standby", leader.logged("standing by"))
 	if leader.terms.Load() != 1 || h.query("SELECT ttl FROM lkactor_leader") == "0" {
-		t.Error("the lost term was handed over")
+		t.Error("the replica has resigned from a term that it had lost")
 	}
 }

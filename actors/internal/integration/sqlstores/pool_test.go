@@ -34,7 +34,7 @@ func TestPartsWaitForAConnectionOutsideTheirTimeout(t *testing.T) {
 	})
 }
 
-func TestOnlyPartsThatHaveBegunFinish(t *testing.T) {
+func TestOnlyPartsThatHaveStartedFinish(t *testing.T) {
 	for _, way := range []string{"drain", "cancel"} {
 		t.Run(way, func(t *testing.T) {
 			t.Parallel()

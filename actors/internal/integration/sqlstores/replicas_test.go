@@ -62,7 +62,7 @@ func runReplica(h *harness, args []string) error {
 				token = g.Lease(h.table).Token()
 				say("began", token)
 				defer say("ended", token)
-				// Only the election may fail the job, so it ignores the fence's verdict.
+				// Only the election may fail the job, so it ignores the error of Guard.
 				_ = h.fence.Guard(ctx, h.table, token, func(*sql.Tx) error { freeze("inside", token); return nil })
 				freeze("outside", token)
 				return nil
@@ -352,7 +352,7 @@ func (f *fleet) wantNoViolation() {
 	}
 }
 
-func TestReplicasTakeTurnsOnPostgreSQL(t *testing.T) {
+func TestReplicasLeadOneAtATimeOnPostgreSQL(t *testing.T) {
 	t.Parallel()
 	h, server := withOwnServer(t, postgres, sqltest.Postgres)
 	f := h.newFleet("lead")
@@ -372,7 +372,7 @@ func TestReplicasTakeTurnsOnPostgreSQL(t *testing.T) {
 	f.wantNoViolation()
 }
 
-func TestReplicasTakeTurnsElsewhere(t *testing.T) {
+func TestReplicasLeadOneAtATimeElsewhere(t *testing.T) {
 	t.Parallel()
 	play := func(h *harness) {
 		f := h.newFleet("lead")
@@ -403,7 +403,7 @@ func TestReplicasTakeTurnsElsewhere(t *testing.T) {
 	})
 }
 
-func TestPlainEnginesDoNotTakeTurns(t *testing.T) {
+func TestEnginesWithoutAnElectionOverlap(t *testing.T) {
 	t.Parallel()
 	f := newHarness(t, sqlite).newFleet("plain")
 	f.update()

@@ -140,7 +140,7 @@ func BenchmarkFanOut(b *testing.B) {
 	}
 }
 
-// BenchmarkLead wins an election that is free, starts an engine, and hands the lead on.
+// BenchmarkLead wins an election that has no leader, starts an engine, and resigns.
 func BenchmarkLead(b *testing.B) {
 	forEachService(b, func(b *testing.B, h *harness, _ *graph.Runs) {
 		system, config := systemtest.New(h), actors.Config{Logger: slog.New(slog.DiscardHandler)}

@@ -11,8 +11,9 @@ import (
 	"github.com/leasekeeper/lkactor/actors/graph"
 )
 
-// The one task has no queries of its own, so every query is one of the service or of a round.
-func TestServedRunOutlastsAnySilentQuery(t *testing.T) {
+// The only task makes no queries, so the query that hangs always belongs to the service or to a run
+// attempt.
+func TestServedRunOutlastsATimeoutOfAnyQuery(t *testing.T) {
 	for n, isReached := 1, true; isReached; n++ {
 		withShop(t, func(s *shop) {
 			s.submit("1")
@@ -29,7 +30,7 @@ func TestServedRunOutlastsAnySilentQuery(t *testing.T) {
 	}
 }
 
-// A blockedLedger takes 100 s to accept the token of a round.
+// A blockedLedger takes 100 s to accept the token of a run attempt.
 type blockedLedger struct{ *database }
 
 func (l blockedLedger) Present(ctx context.Context, scope string, token client.Token) error {
@@ -51,7 +52,7 @@ func TestSlowDatabaseGetsMoreTimeAndAWarning(t *testing.T) {
 	})
 }
 
-func TestTaskOutlastsASilentCheck(t *testing.T) {
+func TestTaskOutlastsACheckThatTimesOut(t *testing.T) {
 	withShop(t, func(s *shop) {
 		first := graph.Task{Name: "first", Work: graph.Repeat(func(context.Context, graph.Attempt) error { return nil })}
 		hang := graph.Task{Name: "hang", Work: graph.Commit(s.db, "hang", func(context.Context, graph.Attempt, *transaction) error {

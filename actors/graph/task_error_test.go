@@ -29,7 +29,7 @@ func errorOfChangingRun(t *testing.T, c *client.Client) error {
 	return err
 }
 
-func TestErrorOfATaskIsNoFactAboutItsRun(t *testing.T) {
+func TestTaskErrorIsNotMistakenForARunError(t *testing.T) {
 	locktest.Run(t, func(t *testing.T, env *locktest.Env) {
 		for _, err := range []error{
 			fence.ErrUnavailable, runs.Outage{Database: "another"}, client.ErrLeadLost, client.ErrClosed,
@@ -66,7 +66,7 @@ func TestOutageThatOnlyTheWorkHasSeenRestartsTheRun(t *testing.T) {
 	})
 }
 
-func TestServeRetriesATaskThatReportsALostLeadOrARevocation(t *testing.T) {
+func TestServeRetriesATaskThatReturnsErrLeadLostOrErrRevoked(t *testing.T) {
 	for _, err := range []error{client.ErrLeadLost, client.ErrRevoked, client.ErrSessionNotFound} {
 		withShop(t, func(s *shop) {
 			s.submit("1")

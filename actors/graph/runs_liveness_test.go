@@ -28,13 +28,14 @@ func (s *shop) wantList(q graph.Query, want string) {
 	}
 }
 
-func (s *shop) wantWait(id, behind string, isSilent bool) {
+func (s *shop) wantWait(id, behind string, wantSilent bool) {
 	s.Helper()
-	if p := s.wantStatus(id, "").Progress; p.WaitsFor != behind || p.Silent != isSilent || p.Abandoned {
-		s.Errorf("run %s has %+v, want it behind %q, and silent %v", id, p, behind, isSilent)
+	if p := s.wantStatus(id, "").Progress; p.WaitsFor != behind || p.Silent != wantSilent || p.Abandoned {
+		s.Errorf("run %s has %+v, want it behind %q, and Silent %v", id, p, behind, wantSilent)
 	}
 }
 
+// deaf returns work that takes d, and ignores the cancellation of its context.
 func deaf(d time.Duration) workFunc {
 	return func(context.Context, graph.Attempt) error { time.Sleep(d); return nil }
 }
@@ -92,33 +93,34 @@ func TestCrashesStayVisibleThroughResume(t *testing.T) {
 	})
 }
 
-// A countedLedger counts the reports of the rounds, and notes the largest.
-type countedLedger struct {
+// A countingLedger counts the heartbeats that run attempts write, and remembers the size of the
+// largest heartbeat.
+type countingLedger struct {
 	*database
-	reports, bytes *atomic.Int64
+	heartbeats, bytes *atomic.Int64
 }
 
-func (l countedLedger) Runs() runs.Store { return countedTable{l.database.Runs(), l} }
+func (l countingLedger) Runs() runs.Store { return countingTable{l.database.Runs(), l} }
 
-type countedTable struct {
+type countingTable struct {
 	runs.Store
-	ledger countedLedger
+	ledger countingLedger
 }
 
-func (t countedTable) PutReasons(ctx context.Context, name string, row runs.Row) (bool, error) {
-	t.ledger.reports.Add(1)
+func (t countingTable) PutReasons(ctx context.Context, name string, row runs.Row) (bool, error) {
+	t.ledger.heartbeats.Add(1)
 	t.ledger.bytes.Store(max(t.ledger.bytes.Load(), int64(len(row.Reasons))))
 	return t.Store.PutReasons(ctx, name, row)
 }
 
-func TestReportsAreFewAndBounded(t *testing.T) {
+func TestHeartbeatsAreFewAndBounded(t *testing.T) {
 	for _, test := range []struct {
 		tasks, parallel int
 		work            time.Duration
-		reports         int64
+		heartbeats      int64
 	}{{1, 0, 900 * time.Millisecond, 0}, {105, 1, 100 * time.Millisecond, 10}, {600, 0, 55200 * time.Millisecond, 6}} {
 		withShop(t, func(s *shop) {
-			l := countedLedger{s.db, new(atomic.Int64), new(atomic.Int64)}
+			l := countingLedger{s.db, new(atomic.Int64), new(atomic.Int64)}
 			s.runs = graph.RunsOf(l, "g")
 			g := graph.Graph{Parallel: test.parallel}
 			for i := range test.tasks {
@@ -126,8 +128,8 @@ func TestReportsAreFewAndBounded(t *testing.T) {
 			}
 			s.submit("1")
 			defer s.serve(graph.Service{Build: func(context.Context, string) (graph.Graph, error) { return g, nil }})()
-			if synctest.Sleep(2 * time.Minute); l.reports.Load() != test.reports || l.bytes.Load() > 12_000 {
-				s.Errorf("%+v: got %d reports of up to %d bytes", test, l.reports.Load(), l.bytes.Load())
+			if synctest.Sleep(2 * time.Minute); l.heartbeats.Load() != test.heartbeats || l.bytes.Load() > 12_000 {
+				s.Errorf("%+v: got %d heartbeats of up to %d bytes", test, l.heartbeats.Load(), l.bytes.Load())
 			}
 		})
 	}
@@ -142,9 +144,9 @@ func TestOnlyARunThatCouldWriteCountsAsAbandoned(t *testing.T) {
 			drain := s.serve(graph.Service{}, s.task("a"))
 			synctest.Sleep(10 * time.Minute)
 			s.wantWait("1", "", false)
-			lastSign := s.db.backup()
+			lastHeartbeat := s.db.backup()
 			s.check(drain())
-			s.db.restore(lastSign)
+			s.db.restore(lastHeartbeat)
 
 			want := map[int]string{0: "begun; a pending", 4: "begun; a working"}[maxOpen]
 			if p := s.wantStatus("1", want).Progress; !p.Silent || p.Abandoned != (maxOpen == 0) || time.Since(p.HeardAt) < 50*time.Minute {
@@ -155,16 +157,16 @@ func TestOnlyARunThatCouldWriteCountsAsAbandoned(t *testing.T) {
 	}
 }
 
-func TestRunOfAnEarlierReleaseIsNotSilent(t *testing.T) {
+func TestRunOfAnEarlierReleaseNeedsNoHeartbeat(t *testing.T) {
 	withShop(t, func(s *shop) {
 		s.submit("1")
-		s.crash("1") // it is begun, without a report
+		s.crash("1") // the row is running, but has never had a heartbeat
 		synctest.Sleep(time.Hour)
 		s.wantWait("1", "", false)
 	})
 }
 
-func TestDueRunThatNoServiceTakesUp(t *testing.T) {
+func TestDueRunIsOverdueIfNoServiceStartsIt(t *testing.T) {
 	withShop(t, func(s *shop) {
 		s.submit("1", "2", "3")
 		s.wantWait("1", "", false)
@@ -172,7 +174,7 @@ func TestDueRunThatNoServiceTakesUp(t *testing.T) {
 		s.wantWait("1", "", true)
 		s.wantWait("3", "1", false)
 		s.check(s.runs.Cancel(s.Context(), "1"))
-		s.wantWait("2", "", false) // it has only just become the next
+		s.wantWait("2", "", false) // run 2 has only just become next in its queue
 		synctest.Sleep(2 * time.Minute)
 		s.wantWait("2", "", true)
 	})
@@ -214,7 +216,7 @@ func TestRunWaitsBehindOneThatFailedWithOverlap(t *testing.T) {
 	})
 }
 
-func TestOneWriterReportsATaskBeforeItsTransaction(t *testing.T) {
+func TestOneWriterStoresAHeartbeatBeforeATransaction(t *testing.T) {
 	withShop(t, func(s *shop) {
 		s.db.pool = runs.NewPool(0, true)
 		s.submit("1")
@@ -260,17 +262,17 @@ func TestFailedFilterLooksBeyondHealthyRuns(t *testing.T) {
 	})
 }
 
-func (s *shop) storedReport(id string) (report runs.Heartbeat) {
-	s.db.do(func() { report = s.db.runs[[2]string{"g", id}].Progress().Heartbeat })
-	return report
+func (s *shop) storedHeartbeat(id string) (heartbeat runs.Heartbeat) {
+	s.db.do(func() { heartbeat = s.db.runs[[2]string{"g", id}].Progress().Heartbeat })
+	return heartbeat
 }
 
-func TestReplacedRunAttemptStoresNoReport(t *testing.T) {
+func TestReplacedRunAttemptStoresNoHeartbeat(t *testing.T) {
 	withShop(t, func(s *shop) {
 		s.submit("1")
 		defer s.serve(graph.Service{}, task("a", deaf(time.Hour)))()
 		synctest.Sleep(time.Minute)
-		s.db.do(func() { // A newer round claims the row, and dies.
+		s.db.do(func() { // A newer run attempt becomes the row's owner, and dies.
 			row := s.db.runs[[2]string{"g", "1"}]
 			row.Token++
 			s.db.runs[[2]string{"g", "1"}] = row
@@ -282,7 +284,7 @@ func TestReplacedRunAttemptStoresNoReport(t *testing.T) {
 	})
 }
 
-func TestReportLimitsItsFailedTasks(t *testing.T) {
+func TestHeartbeatLimitsItsFailedTasks(t *testing.T) {
 	withShop(t, func(s *shop) {
 		var g graph.Graph
 		for i := range 150 {
@@ -292,8 +294,8 @@ func TestReportLimitsItsFailedTasks(t *testing.T) {
 		build := func(context.Context, string) (graph.Graph, error) { return g, nil }
 		defer s.serve(graph.Service{Build: build, Backoff: time.Hour})()
 		synctest.Sleep(time.Minute)
-		if got := len(s.storedReport("1").Failed); got != 100 {
-			s.Errorf("the report has %d failed tasks, want 100", got)
+		if got := len(s.storedHeartbeat("1").Failed); got != 100 {
+			s.Errorf("the heartbeat has %d failed tasks, want 100", got)
 		}
 	})
 }
@@ -326,7 +328,7 @@ func TestFailedFilterForgetsATaskThatHasSucceeded(t *testing.T) {
 	})
 }
 
-func TestRetryIsDueFromTheEndOfItsPause(t *testing.T) {
+func TestRetryIsDueFromTheEndOfItsBackoff(t *testing.T) {
 	withShop(t, func(s *shop) {
 		s.submit("1")
 		s.breakWork("1 a", failing(1))
@@ -350,7 +352,7 @@ func TestWhoWaitsForWhomAfterABackfillHasStopped(t *testing.T) {
 		s.submit("2")
 		crashed := s.db.backup()
 		s.check(drain())
-		s.wantWait("2", "", false) // the next leader has a minute
+		s.wantWait("2", "", false) // not overdue, because the next leader has a minute to start it
 
 		s.db.restore(crashed)
 		if sum, err := s.runs.Summary(s.Context()); !sum.Silent || err != nil || !s.wantStatus("b", "begun").Abandoned {
@@ -404,7 +406,7 @@ func TestFailureOfARemovedTaskIsForgotten(t *testing.T) {
 	})
 }
 
-func TestOneWriterLeavesNoRepeatTaskWorking(t *testing.T) {
+func TestOneWriterShowsAFinishedRepeatTaskAsDone(t *testing.T) {
 	withShop(t, func(s *shop) {
 		s.db.pool = runs.NewPool(0, true)
 		s.submit("1")
