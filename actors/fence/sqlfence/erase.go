@@ -9,11 +9,13 @@ import (
 	"github.com/leasekeeper/lkactor/actors/internal/runs"
 )
 
-// eraseIfPruned is the statement erase of a database that can read the table from which it deletes.
+// eraseIfPruned is the erase statement for the databases that allow a subquery to read the table
+// from which the statement deletes. The condition home = 0 means that the run is pruned.
 const eraseIfPruned = `DELETE FROM %s AS t
 	WHERE EXISTS (SELECT 1 FROM lkactor_runs r WHERE r.graph = ? AND r.id = ? AND r.home = 0) AND `
 
-// erasable has each table, the column of its keys, and the column of the run's ID if there is one.
+// erasable describes each table from which Erase deletes: its name, the column that holds the keys,
+// and the column that holds the run's ID, if the table has such a column.
 var erasable = [...]struct{ name, key, id string }{
 	runs.FenceRows:  {"lkactor_fence", "scope", ""},
 	runs.RecordRows: {"lkactor_ledger", "job", "value"},

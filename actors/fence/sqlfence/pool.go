@@ -14,24 +14,28 @@ import (
 	"github.com/leasekeeper/lkactor/actors/internal/timing"
 )
 
-// This file looks after the connections of a *sql.DB.
+// This file manages the connections of a *sql.DB: it limits their use by tasks, and discards them
+// after a switchover.
 
 const (
-	// probeWrite changes nothing, but fails on a server that takes no writes.
+	// probeWrite changes nothing, but fails on a read-only server.
 	probeWrite   = `UPDATE lkactor_fence SET token = token WHERE scope = '' AND 1 = 0`
 	probeTimeout = 5 * time.Second
 )
 
-// shared is what all ledgers on a *sql.DB have in common, because each task may call NewLedger.
+// shared is the state that all ledgers on one *sql.DB have in common. It cannot be a field of the
+// Ledger, because each task may call NewLedger for a Ledger of its own.
 type shared struct {
-	hasWritten atomic.Bool
+	hasWritten atomic.Bool // a write through the *sql.DB has succeeded at some time
 
 	mu      sync.Mutex
 	pool    *runs.Pool
-	maxOpen int // for which pool was made
+	maxOpen int // the connection limit for which pool was created
 }
 
-var sharedByDB sync.Map // from weak.Pointer[sql.DB] to *shared
+// sharedByDB maps a weak.Pointer[sql.DB] to its *shared. An entry is deleted when the DB is garbage
+// collected.
+var sharedByDB sync.Map
 
 func (f *Fence) shared() *shared {
 	key := weak.Make(f.db)
@@ -53,11 +57,15 @@ func (l tables) Pool() *runs.Pool {
 	return s.pool
 }
 
-// write calls fn, which makes a brief write for a run. SQLite does not queue its writers, so fn
-// could otherwise lose against each task of a fan-out.
+// write calls fn, which makes a brief write on behalf of a run. In SQLite, write first waits for
+// the permit that the transactions of tasks use. SQLite does not queue its writers, so fn could
+// otherwise lose the race for the write lock against every part of a fan-out.
 func (l Ledger) write(ctx context.Context, fn func() error) (err error) {
 	if l.fence.dialect == SQLite {
-		if pool := (tables{l}).Pool(); timing.LockWaits(ctx) != &pool.LockWaits { // or the caller has the turn
+		// A caller inside a task's transaction already has the only permit, and must not wait.
+		pool := tables{l}.Pool()
+		hasPermit := timing.LockWaits(ctx) == &pool.LockWaits
+		if !hasPermit {
 			return pool.Work.Do(ctx, fn)
 		}
 	}
@@ -67,9 +75,10 @@ func (l Ledger) write(ctx context.Context, fn func() error) (err error) {
 	return err
 }
 
-// hasMoved reports whether err comes from a switchover that has left the old primary read-only. It
-// closes the idle connections, because only a new one can find the next primary. If no connection
-// has ever been able to write, the DSN names a standby, and waiting would not help.
+// hasMoved reports whether err comes from a switchover that has left the old primary read-only.
+// After any read-only error, it closes the idle connections, because only a new connection can
+// reach the new primary. It reports false if no connection has ever been able to write: the DSN
+// then names a standby, and waiting would not help.
 func (f *Fence) hasMoved(ctx context.Context, err error) bool {
 	if !isReadOnly(err) {
 		return false
