@@ -15,7 +15,7 @@ import (
 )
 
 func TestReplayArrayPassesEveryCase(t *testing.T) {
-	cases, err := reference.Cases("testutil/reference/testdata/cases")
+	cases, err := reference.Cases("internal/model/reference/testdata/cases")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -64,7 +64,7 @@ func TestEveryPlainRuleHasCase(t *testing.T) {
 
 // TestRulesDocument checks that the document defines every rule and cites only existing cases.
 func TestRulesDocument(t *testing.T) {
-	text, err := os.ReadFile("../../../docs/reference/rules.md")
+	text, err := os.ReadFile("../../../../docs/reference/rules.md")
 	if err != nil {
 		t.Fatal(err)
 	}
