@@ -26,7 +26,7 @@ func TestResumeForgetsTheCrashes(t *testing.T) {
 		s.setCrashes("g", "1", 9)
 		defer s.serve(graph.Service{}, s.task("a"))()
 		s.after(time.Minute, "")
-		s.wantStatus("1", "failed: its process or its database has crashed")
+		s.wantStatus("1", "failed: crash loop")
 		s.check(s.runs.Resume(s.Context(), "1"))
 		s.after(time.Minute, "1 a")
 	})

@@ -46,7 +46,7 @@ func TestSlowDatabaseGetsMoreTimeAndAWarning(t *testing.T) {
 		g := night(graph.Task{Name: "a", Work: graph.Checkpoint(blockedLedger{s.db}, "a", sleep(0))})
 		g.Logger = slog.New(slog.NewTextHandler(&log, nil))
 		s.check(check(s.T, s.env.Client, g, "a succeeded 1"))
-		if !strings.Contains(log.String(), "no response within 1m30s; the pool may be full") {
+		if !strings.Contains(log.String(), "no response within 1m30s; the database may be unreachable") {
 			s.Errorf("got the log %q", &log)
 		}
 	})

@@ -384,10 +384,10 @@ func TestPageAlertsToRunsBeyondItsGrid(t *testing.T) {
 		synctest.Sleep(time.Minute)
 		s.check(s.runs.Cancel(s.Context(), "1"))
 		synctest.Sleep(10 * time.Minute)
-		s.wantPage("<bdi>1</bdi></a>: its work has not returned")
+		s.wantPage("<bdi>1</bdi></a>: canceled, but still stopping: a task is still running")
 		s.check(drain())
 		synctest.Sleep(10 * time.Minute)
-		s.wantPage("<bdi>2</bdi></a>: no service has taken it up")
+		s.wantPage("<bdi>2</bdi></a>: overdue: no scheduler has started it")
 	})
 }
 

@@ -1,6 +1,7 @@
 package runpage
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -14,11 +15,26 @@ const maxTasks = 2000
 // maxIDRunes limits the heading of a column.
 const maxIDRunes = 16
 
-// These marks replace a state.
+// A mark is what the page shows for a run or a task, and is also its CSS class. It is usually the
+// state. These two marks replace the state where they say more.
 const (
 	retrying = "retrying" // it has failed, and is being tried again
-	silent   = "silent"
+	silent   = "silent"   // it has no recent heartbeat, or is overdue
 )
+
+// labels has the words for the states and marks whose own names would not be understood.
+var labels = map[string]string{
+	string(graph.RunWanted):   "queued",
+	string(graph.RunBegun):    "running",
+	string(graph.TaskWorking): "running",
+	silent:                    "no heartbeat, or overdue",
+}
+
+// label returns the words for a state or a mark of a run or a task.
+func label(mark any) string {
+	name := fmt.Sprint(mark)
+	return cmp.Or(labels[name], name)
+}
 
 // byUrgency orders the states and marks of tasks.
 var byUrgency = []graph.TaskState{graph.TaskFailed, retrying, graph.TaskWorking, graph.TaskBlocked, graph.TaskPending, graph.TaskDone}
@@ -49,7 +65,7 @@ func needsAttention(run graph.RunInfo) bool {
 	return isStopping || slices.Contains([]graph.State{graph.RunFailed, retrying, silent}, markOf(run))
 }
 
-// endOf shortens an ID to its end, which usually tells it from the others.
+// endOf shortens a long ID to its end, which is usually the part that differs between runs.
 func endOf(id string) string {
 	if runes := []rune(id); len(runes) > maxIDRunes {
 		return "…" + string(runes[len(runes)-maxIDRunes+1:])
@@ -70,7 +86,7 @@ func countsOf(counts map[graph.State]int) string {
 	for _, state := range states {
 		if n := counts[state]; n > 0 && state != graph.RunDone {
 			total += n
-			others = append(others, fmt.Sprint(n, " ", state))
+			others = append(others, fmt.Sprint(n, " ", label(state)))
 		}
 	}
 	if total == 0 {
@@ -84,7 +100,7 @@ type grid struct {
 	Runs        []graph.RunInfo
 	Rows        []row
 	HasBackfill bool
-	More        int // the rows that were left out
+	More        int // the number of rows beyond maxTasks
 }
 
 type row struct {
@@ -92,7 +108,8 @@ type row struct {
 	Cells []graph.TaskState // empty for a run that lacks the task
 }
 
-// gridOf shows each fan-out as one task, with the most urgent state among it and its parts.
+// gridOf returns the grid of runs. A fan-out gets a single row, which shows the most urgent state
+// among the fan-out and its parts.
 func gridOf(runs []graph.RunInfo) grid {
 	g := grid{Runs: runs}
 	positions := map[string]int{}
@@ -121,7 +138,7 @@ func gridOf(runs []graph.RunInfo) grid {
 	return g
 }
 
-// A section has the first tasks of a run that are in one state.
+// A section lists the tasks of a run that are in one state. More counts the tasks that it omits.
 type section struct {
 	State graph.TaskState
 	Tasks []graph.TaskInfo

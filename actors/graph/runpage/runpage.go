@@ -1,5 +1,6 @@
-// Package runpage shows the runs of a graph in a browser: a summary, a grid of the latest runs and
-// their tasks, and for one run, what is working and why anything has failed.
+// Package runpage shows the runs of a graph in a browser. The main page has a summary, and a grid
+// of the latest runs and their tasks. The page of each run shows what is running, and why anything
+// has failed.
 package runpage
 
 import (
@@ -21,8 +22,9 @@ import (
 )
 
 const (
-	// A grid is read again without its tasks after fullTimeout. Any reading ends after readTimeout,
-	// and is left behind after answerTimeout, because a driver may ignore its context.
+	// The page must respond even if the database is slow. After fullTimeout, it reads the grid again
+	// without the tasks. After readTimeout, it cancels the queries. After answerTimeout, it stops
+	// waiting for them, because a driver may ignore its context.
 	fullTimeout   = 3 * time.Second
 	readTimeout   = 4500 * time.Millisecond
 	answerTimeout = 4800 * time.Millisecond
@@ -44,6 +46,8 @@ var (
 		"took":           func(d time.Duration) time.Duration { return d.Round(time.Millisecond) },
 		"age":            func(t time.Time) time.Duration { return max(time.Since(t), 0).Round(time.Second) },
 		"times":          times,
+		"label":          label,
+		"hasOneWriter":   func() bool { return false }, // New replaces it
 		"short":          endOf,
 		"mark":           markOf,
 		"counts":         countsOf,
@@ -63,6 +67,7 @@ var (
 // works under any path, and has no authentication: mount it behind your own. It shows times in the
 // process's local zone, and logs the database's errors to the default logger.
 func New(runs *graph.Runs) http.Handler {
+	page := template.Must(page.Clone()).Funcs(template.FuncMap{"hasOneWriter": runs.HasOneWriter})
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodGet && r.Method != http.MethodHead {
 			w.Header().Set("Allow", "GET, HEAD")
@@ -77,7 +82,7 @@ func New(runs *graph.Runs) http.Handler {
 		case errors.Is(err, graph.ErrUnknownRun):
 			status, v = http.StatusNotFound, view{Problem: "No run with this ID was submitted."}
 		case err != nil:
-			slog.ErrorContext(r.Context(), "the runs cannot be read", "graph", runs.Name(), "error", err)
+			slog.ErrorContext(r.Context(), "cannot read the runs for their page", "graph", runs.Name(), "error", err)
 			status, v = http.StatusServiceUnavailable, view{Problem: "The runs cannot be read. " + causeOf(err)}
 		}
 		v.Graph = runs.Name()
@@ -91,7 +96,7 @@ func New(runs *graph.Runs) http.Handler {
 		w.Header().Set("Cache-Control", "no-store")
 		w.Header().Set("Refresh", refreshSeconds)
 		w.WriteHeader(status)
-		_, _ = body.WriteTo(w) // the browser has gone
+		_, _ = body.WriteTo(w) // it fails only if the browser has disconnected
 	})
 }
 
@@ -109,11 +114,12 @@ func readInTime(ctx context.Context, runs *graph.Runs, query url.Values) (view, 
 	}
 }
 
-// causeOf has none of the text of err, which could show the database's address or user.
+// causeOf explains err in fixed words, because its own text could show the database's address or
+// user.
 func causeOf(err error) string {
 	switch {
 	case errors.Is(err, tables.ErrPoolFull):
-		return "All connections of this process's pool are in use."
+		return "All database connections of the process that serves this page are in use."
 	case errors.Is(err, context.DeadlineExceeded):
 		return "The database has not answered in time."
 	case errors.Is(err, fence.ErrUnavailable):

@@ -13,7 +13,7 @@ import (
 
 const (
 	gridRuns  = 31
-	alertRuns = 5 // above the grid
+	alertRuns = 5 // the most alerts that are shown above the grid
 )
 
 // A view is what the template shows: a problem, one run, or a grid.
@@ -26,7 +26,7 @@ type view struct {
 	Summary      graph.Summary
 	Query        graph.Query
 	Grid         grid
-	Newer, Older string // the first and the last ID of the grid, if there are such runs
+	Newer, Older string // the IDs for the links to the adjacent pages, or empty if there is no such page
 
 	Alerts     []graph.RunInfo
 	MoreAlerts bool
@@ -54,13 +54,13 @@ func (v *view) read(ctx context.Context, runs *graph.Runs, query url.Values) (er
 	if err == nil || full.Err() == nil {
 		return err
 	}
-	v.Query.OmitTasks = true // the fan-outs may have millions of parts
+	v.Query.OmitTasks = true // the tasks took too long, as with millions of parts
 	return v.readGrid(ctx, runs)
 }
 
 func (v *view) readRun(ctx context.Context, runs *graph.Runs, id string) error {
 	info, err := runs.Status(ctx, id)
-	if trimmed := strings.TrimSpace(id); errors.Is(err, graph.ErrUnknownRun) && trimmed != id { // as after pasting
+	if trimmed := strings.TrimSpace(id); errors.Is(err, graph.ErrUnknownRun) && trimmed != id { // a pasted ID may have spaces
 		info, err = runs.Status(ctx, trimmed)
 	}
 	v.Run = &info
@@ -75,7 +75,7 @@ func (v *view) readRun(ctx context.Context, runs *graph.Runs, id string) error {
 func (v *view) readGrid(ctx context.Context, runs *graph.Runs) error {
 	shown, err := runs.List(ctx, v.Query)
 	if err == nil && v.Query.After != "" && len(shown) <= gridRuns {
-		v.Query.After = "" // the first page is always full
+		v.Query.After = "" // too few newer runs remain, so show the first page
 		shown, err = runs.List(ctx, v.Query)
 	}
 	if err != nil {
@@ -96,7 +96,7 @@ func (v *view) readGrid(ctx context.Context, runs *graph.Runs) error {
 		return nil
 	}
 
-	// An old run can hold up all the latest ones.
+	// A failed run can be too old for the grid, and yet block all the runs in it.
 	failed, err := runs.List(ctx, graph.Query{State: graph.RunFailed, Limit: alertRuns + 1, OmitTasks: v.Query.OmitTasks})
 	v.Alerts = nil
 	v.alert(slices.Concat(v.Summary.Current, failed, shown)...)
@@ -104,7 +104,8 @@ func (v *view) readGrid(ctx context.Context, runs *graph.Runs) error {
 	return err
 }
 
-// alert adds the runs that need attention. Of two descriptions of a run, it keeps that with tasks.
+// alert adds an alert for each of runs that needs attention. If a run already has an alert without
+// its tasks, the new description replaces it.
 func (v *view) alert(runs ...graph.RunInfo) {
 	for _, run := range runs {
 		i := slices.IndexFunc(v.Alerts, func(other graph.RunInfo) bool { return other.ID == run.ID })

@@ -19,7 +19,7 @@ import (
 	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 )
 
-// serveRuns performs ids up to the one whose part fails, and returns the URL of their page.
+// serveRuns executes ids up to the one whose part fails, and returns the URL of their page.
 func serveRuns(t *testing.T, ids []string, failing string, parts []string, more ...string) string {
 	ledger := new(locktest.Ledger[struct{}])
 	task := func(name string, after ...string) graph.Task {
@@ -84,15 +84,15 @@ func TestRunsPageLeadsToTheReason(t *testing.T) {
 	p.wantText(".alert", "2027-01-06: a task has failed", "orders/paris", "timed out", "retry is due", "Later runs wait")
 	p.wantCount("th a", 31)
 	p.wantCount("script", 0)
-	const want = "wanted failed done,  failed done,  done done,  blocked done"
+	const want = "queued failed done,  failed done,  done done,  blocked done"
 	if got := p.eval(`[...document.querySelectorAll("tr")].slice(1).map((r) => [...r.cells].slice(1, 4).map((c) => c.title).join(" ")).join(", ")`); got != want {
 		t.Errorf("the grid begins with %q, want %q", got, want)
 	}
-	p.wantText(".summary", "submitted: 34 of 36 done, 1 failed, 1 wanted", "oldest open: 2027-01-06", "last done")
+	p.wantText(".summary", "Runs: 34 of 36 done, 1 failed, 1 queued", "Oldest unfinished run: 2027-01-06", "Last success")
 	p.audit("runs")
 
 	p.click("th a", "2027-01-07")
-	p.awaitText("h1", "wanted")
+	p.awaitText("h1", "queued")
 	p.wantText(".alert", "2027-01-06")
 	p.click("nav a", "All")
 	p.click("a", "Older runs")

@@ -135,7 +135,7 @@ func TestLeaderOutlastsARestartAndALongDrain(t *testing.T) {
 	h.await("a failed renewal", leader.logged("cannot renew"))
 	h.check(server.Resume())
 	time.Sleep(16 * time.Second)
-	if standby.terms.Load() > 0 || leader.logged("lost the lead")() {
+	if standby.terms.Load() > 0 || leader.logged("leadership lost")() {
 		t.Error("the leader was deposed")
 	}
 	close(leader.drained)
@@ -355,7 +355,7 @@ func TestDeposedLeaderDoesNotResign(t *testing.T) {
 	leader := h.contend(h.election(5*time.Second), false)
 	h.await("a leader", leader.leading.Load)
 	h.exec("UPDATE lkactor_leader SET floor = floor + 1")
-	h.await("the loss", leader.logged("lost the lead"))
+	h.await("the loss", leader.logged("leadership lost"))
 	h.exec("UPDATE lkactor_leader SET floor = floor - 1, ttl = 3600000000")
 	close(leader.drained)
 	h.await("a standby", leader.logged("standing by"))
