@@ -19,7 +19,7 @@ func TestRevokedUndoWaitsForAnOperator(t *testing.T) {
 		s.breakWork("1 undo a", nil)
 		revoke(s.T, s.env.Client, "g/1/a (undo)", false)
 		s.after(10*time.Minute, "")
-		s.wantStatus("1", "failed: a task has failed; a failed: cannot undo the task: revoked by an operator")
+		s.wantStatus("1", "failed: a task has failed; a failed: cannot undo the task: an operator has revoked its lock")
 
 		s.check(s.runs.Resume(s.Context(), "1"))
 		s.after(time.Minute, "1 undo a, 1 a")

@@ -71,7 +71,7 @@ func TestPageExplainsEachSituation(t *testing.T) {
 		},
 		"pruned": {
 			change: func(row *runs.Row) { _ = row.Succeed(now); _ = row.BeginPruning() },
-			want:   []string{"its output is still there"},
+			want:   []string{"has not touched their output"},
 		},
 		"no heartbeat": {
 			change: func(row *runs.Row) { start(row, longAgo) },

@@ -75,7 +75,7 @@ func TestQueryThatKillsPostgreSQLCountsAsACrashLoop(t *testing.T) {
 		return err
 	})
 	e := <-h.serve(rs, graph.Graph{Tasks: []graph.Task{{Name: "a", Work: kill}}}, 0)
-	if calls.Load() > 5 || !strings.Contains(e.Err.Error(), "its database has crashed") {
+	if calls.Load() > 5 || !strings.Contains(e.Err.Error(), "crash loop") {
 		t.Errorf("got %v after %d calls", e.Err, calls.Load())
 	}
 }
