@@ -9,8 +9,9 @@ import (
 	"github.com/leasekeeper/lkactor/actors/internal/runs"
 )
 
-// eraseIfPruned is the erase statement for the databases that allow a subquery to read the table
-// from which the statement deletes. The condition home = 0 means that the run is pruned.
+// eraseIfPruned is the start of a statement that deletes rows only if the run is pruned, which the
+// condition home = 0 tests. Its subquery reads lkactor_runs, and the statement may also delete from
+// that table, so it works only in the databases that allow both in one statement.
 const eraseIfPruned = `DELETE FROM %s AS t
 	WHERE EXISTS (SELECT 1 FROM lkactor_runs r WHERE r.graph = ? AND r.id = ? AND r.home = 0) AND `
 

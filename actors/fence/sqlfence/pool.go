@@ -14,8 +14,8 @@ import (
 	"github.com/leasekeeper/lkactor/actors/internal/timing"
 )
 
-// This file manages the connections of a *sql.DB: it limits their use by tasks, and discards them
-// after a switchover.
+// This file manages the connections of a *sql.DB. It limits how many of them tasks may use. It also
+// discards them after a switchover, in which another server becomes the primary database.
 
 const (
 	// probeWrite changes nothing, but fails on a read-only server.
@@ -57,9 +57,11 @@ func (l tables) Pool() *runs.Pool {
 	return s.pool
 }
 
-// write calls fn, which makes a brief write on behalf of a run. In SQLite, write first waits for
-// the permit that the transactions of tasks use. SQLite does not queue its writers, so fn could
-// otherwise lose the race for the write lock against every part of a fan-out.
+// write calls fn, which makes a brief write on behalf of a run.
+//
+// SQLite allows one writer at a time, and does not queue the waiting writers. While a fan-out
+// executes its parts, fn could lose the race for the write lock to one part after another. So in
+// SQLite, write first waits in line for the permit that the transactions of tasks use.
 func (l Ledger) write(ctx context.Context, fn func() error) (err error) {
 	if l.fence.dialect == SQLite {
 		// A caller inside a task's transaction already has the only permit, and must not wait.
@@ -77,8 +79,11 @@ func (l Ledger) write(ctx context.Context, fn func() error) (err error) {
 
 // hasMoved reports whether err comes from a switchover that has left the old primary read-only.
 // After any read-only error, it closes the idle connections, because only a new connection can
-// reach the new primary. It reports false if no connection has ever been able to write: the DSN
-// then names a standby, and waiting would not help.
+// reach the new primary.
+//
+// A read-only error can also mean that the DSN names a read-only standby, in which case waiting
+// would not help. hasMoved assumes so, and reports false, if no connection has ever been able to
+// write.
 func (f *Fence) hasMoved(ctx context.Context, err error) bool {
 	if !isReadOnly(err) {
 		return false

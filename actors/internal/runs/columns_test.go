@@ -2,7 +2,8 @@ package runs
 
 import "testing"
 
-// Rows of earlier releases have these keys. A renamed key would be dropped silently.
+// Earlier releases have stored rows with these JSON keys. If a key were renamed, decoding such a
+// row would silently drop its value.
 func TestStoredKeysAreStable(t *testing.T) {
 	const at = `"2027-01-02T03:04:05Z"`
 	const stored = `{"run":"r","tasks":{"a":"t"},"holdsUp":true,"offer":"o","accepted":"p",` +

@@ -2,7 +2,8 @@ package plan
 
 import "testing"
 
-// Rows of earlier releases have these keys. A renamed key would be dropped silently.
+// Earlier releases have stored rows with these JSON keys. If a key were renamed, decoding such a
+// row would silently drop its value.
 func TestStoredKeysAreStable(t *testing.T) {
 	const stored = `[{"name":"a","kind":"commit","recordAs":"old"},` +
 		`{"name":"g/x","kind":"removed","after":["g/old"],"was":"commit","waived":true}]`
