@@ -81,8 +81,9 @@ func TestRestoreBeforeTheLastWriteIsNoSuccess(t *testing.T) {
 	})
 }
 
-// join returns a graph with n Commit tasks that call before, a join that depends on them all, and n
-// tasks that follow the join. The function after builds each following task.
+// join returns a graph in which n Commit tasks lead into one join, and n further tasks follow the
+// join. The Commit tasks call the function before. The function after builds each of the following
+// tasks.
 func (s *shop) join(n int, before workFunc, after func(name string) graph.Task) graph.Graph {
 	g, join := night(), graph.Task{Name: "join"}
 	for i := range n {
@@ -114,8 +115,8 @@ func TestSiblingCheckNoticesARestore(t *testing.T) {
 		calls := 0
 		g := s.join(20, func(context.Context, graph.Attempt) error { save(); return nil }, func(name string) graph.Task {
 			return s.commitOf(name, func(context.Context, graph.Attempt) error {
-				// The open transaction survives, as it does when a dump is restored with SQL
-				// statements.
+				// Restore the backup without ending the open transaction, as happens when a dump is
+				// restored with SQL statements.
 				if calls++; calls == 3 {
 					s.db.do(func() { s.db.contents = backup.clone() })
 				}
@@ -124,14 +125,15 @@ func TestSiblingCheckNoticesARestore(t *testing.T) {
 		})
 		g.Parallel = 1
 		_, err := graph.Run(s.Context(), s.env.Client, g)
-		// If a task had been recorded without its inputs, the input tasks would have failed the
-		// run.
+		// A task without a record fails if a later task has a record. So the run succeeds only if
+		// no task was recorded while the records of its inputs were missing.
 		s.check(err)
 	})
 }
 
-// A graph without records never stores its token in the ledger. So the run attempt can detect a
-// newer engine only by reading the ledger's token when it takes ownership of the row.
+// A graph without records never stores its token in the ledger, so the ledger never rejects the
+// token as stale. The run attempt must still notice that an engine with higher tokens has taken
+// over. Its only chance is to read the ledger's token when it takes ownership of the row.
 func TestGraphWithoutRecordsNoticesANewerEngine(t *testing.T) {
 	withShop(t, func(s *shop) {
 		s.submit("1")
@@ -180,8 +182,8 @@ func TestSiblingMustHaveTheSameInputs(t *testing.T) {
 		second := s.commitOf("second", func(context.Context, graph.Attempt) error { restore(); return nil })
 		first.After, late.After, second.After = common, []string{"first"}, append([]string{"late"}, common...)
 		_, err := graph.Run(s.Context(), s.env.Client, night(append(g.Tasks, first, late, second)...))
-		// If a task had been recorded without its inputs, the input tasks would have failed the
-		// run.
+		// A task without a record fails if a later task has a record. So the run succeeds only if
+		// no task was recorded while the records of its inputs were missing.
 		s.check(err)
 	})
 }
@@ -214,8 +216,9 @@ func TestFailedTaskDoesNotCountAsASibling(t *testing.T) {
 	})
 }
 
-// After a restore, a run that is submitted again has revision 0, like the row that the service
-// polled earlier, but a different position. Starting the run must not write the old position back.
+// The service polls the row of a new run. Then a restore deletes the row, and the run is submitted
+// again. Both rows have revision 0, but their positions differ. Starting the run from the polled
+// row must not write the old position back.
 func TestStartKeepsThePositionOfAResubmittedRun(t *testing.T) {
 	withShop(t, func(s *shop) {
 		backup := s.db.backup()

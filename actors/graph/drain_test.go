@@ -18,7 +18,8 @@ func TestDrainedCheckpointStillConfirmsItsLeases(t *testing.T) {
 		l := new(ledger)
 		a := l.checkpoint("a", func(ctx context.Context, a graph.Attempt) error {
 			drain()
-			// Only a confirmation that waits for the service can learn of the revocation.
+			// The task is disconnected while its lock is revoked. It can learn of the revocation
+			// only if its confirmation of the leases waits for the lock service, despite the drain.
 			env.Disconnect("g/1/a")
 			time.AfterFunc(8*time.Second, func() { env.Reconnect("g/1/a") })
 			_, err := admin.New(env.Client).Revoke(ctx, "in", a.Lease("in").Token(), true)

@@ -9,14 +9,16 @@ import (
 	"github.com/leasekeeper/lkactor/actors/graph"
 )
 
-// maxTasks limits the rows of the grid, and the tasks of each state on the page of a run.
+// maxTasks limits the number of rows in the grid. On the page of a run, it also limits how many
+// tasks are listed for each state.
 const maxTasks = 2000
 
 // maxIDRunes limits the heading of a column.
 const maxIDRunes = 16
 
-// A mark is what the page shows for a run or a task, and is also its CSS class. It is usually the
-// state. These two marks replace the state where they say more.
+// A mark is what the page shows for a run or a task, and is also its CSS class. The mark is usually
+// just the state. The two marks below are shown instead of the state when they apply, because they
+// tell the reader more.
 const (
 	retrying = "retrying" // it has failed, and is being tried again
 	silent   = "silent"   // it has no recent heartbeat, or is overdue
@@ -36,7 +38,7 @@ func label(mark any) string {
 	return cmp.Or(labels[name], name)
 }
 
-// byUrgency orders the states and marks of tasks.
+// byUrgency lists the states and marks of tasks, the most urgent first.
 var byUrgency = []graph.TaskState{graph.TaskFailed, retrying, graph.TaskWorking, graph.TaskBlocked, graph.TaskPending, graph.TaskDone}
 
 func markOfTask(t graph.TaskInfo) graph.TaskState {

@@ -54,7 +54,8 @@ func (v *view) read(ctx context.Context, runs *graph.Runs, query url.Values) (er
 	if err == nil || full.Err() == nil {
 		return err
 	}
-	v.Query.OmitTasks = true // the tasks took too long, as with millions of parts
+	// Reading the tasks took too long, as it can with millions of parts. Try again without them.
+	v.Query.OmitTasks = true
 	return v.readGrid(ctx, runs)
 }
 
@@ -104,8 +105,9 @@ func (v *view) readGrid(ctx context.Context, runs *graph.Runs) error {
 	return err
 }
 
-// alert adds an alert for each of runs that needs attention. If a run already has an alert without
-// its tasks, the new description replaces it.
+// alert adds an alert for each of runs that needs attention. A run can be passed more than once,
+// with or without its tasks. If its existing alert lacks the tasks, the later description replaces
+// that alert.
 func (v *view) alert(runs ...graph.RunInfo) {
 	for _, run := range runs {
 		i := slices.IndexFunc(v.Alerts, func(other graph.RunInfo) bool { return other.ID == run.ID })
