@@ -5,6 +5,7 @@ package usertext
 
 import (
 	"fmt"
+	"io"
 	"os"
 	"strings"
 
@@ -18,11 +19,23 @@ func Decode(data []byte) ([]byte, error) {
 	return text, err
 }
 
-// ReadFile is like os.ReadFile, followed by [Decode].
+// maxFileBytes keeps a wrong path, such as /dev/zero, from exhausting the memory.
+const maxFileBytes = 16 << 20
+
+// ReadFile is like os.ReadFile, followed by [Decode], but rejects a file of more than 16 MiB. The
+// file may be a pipe.
 func ReadFile(path string) ([]byte, error) {
-	data, err := os.ReadFile(path)
+	file, err := os.Open(path)
 	if err != nil {
 		return nil, err
+	}
+	defer file.Close()
+	data, err := io.ReadAll(io.LimitReader(file, maxFileBytes+1))
+	if err != nil {
+		return nil, err
+	}
+	if len(data) > maxFileBytes {
+		return nil, fmt.Errorf("%s is larger than %d MiB; check that the path names the right file", path, maxFileBytes>>20)
 	}
 	return Decode(data)
 }

@@ -1,3 +1,4 @@
+import os
 import select
 import shutil
 from pathlib import Path
@@ -83,6 +84,28 @@ def test_credentials_saved_on_windows(secure, encoding):
         Path(f"windows-{name}").write_text("\ufeff" + Path(name).read_text(), encoding=encoding, newline="\r\n")
     assert token(lkactor.Client(ca="windows-server.pem", api_key_file="windows-api.key"), "a") == 1
     assert token(lkactor.Client(cert="windows-job.pem", key="windows-job.key"), "a") == 2
+
+
+@pytest.mark.parametrize("name", ["ca", "cert", "key", "api_key_file"])
+def test_oversized_credential_file_is_refused(secure, name):
+    Path("huge").touch()
+    os.truncate("huge", (16 << 20) + 1)
+    # The finite file comes first, so that a missing limit fails the test before it fills the memory.
+    for path in "huge", "/dev/zero":
+        options = {"cert": "job.pem", "key": "job.key", name: path}
+        pytest.raises(OSError, lkactor.Client, **options).match(f"larger than 16 MiB.*{path}")
+
+
+def test_credentials_from_pipes(secure):
+    pipes = {}
+    for name, file in {"ca": "server.pem", "cert": "job.pem", "key": "job.key"}.items():
+        pipes[name], writer = os.pipe()
+        os.write(writer, Path(file).read_bytes())
+        os.close(writer)
+    client = lkactor.Client(**{name: f"/dev/fd/{pipe}" for name, pipe in pipes.items()})
+    assert token(client, "a") == 1
+    for pipe in pipes.values():
+        os.close(pipe)
 
 
 @pytest.mark.parametrize("name", ["server", "ca", "cert", "key", "api_key_file"])

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/leasekeeper/lkactor/actors/plumbing/usertext"
 	"github.com/leasekeeper/lkactor/actors/server/authfile"
 	"github.com/leasekeeper/lkactor/cmd/lkactor/internal/cli"
 	"github.com/leasekeeper/lkactor/sequencer/access"
@@ -105,7 +106,7 @@ func newKeyList() *cobra.Command {
 	}
 	out := cli.NewReporter(cmd)
 	return authFileCommand(cmd, func(path string, _ []string) error {
-		data, err := os.ReadFile(path)
+		data, err := usertext.ReadFile(path)
 		if err != nil {
 			return cli.Exitf(cli.ExitConfig, "--auth-file: %w", err)
 		}
@@ -204,7 +205,7 @@ func replaceFile(path string, update func([]byte) ([]byte, error)) (err error) {
 		}
 	}()
 
-	data, err := os.ReadFile(path)
+	data, err := usertext.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
