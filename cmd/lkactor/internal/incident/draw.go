@@ -37,6 +37,7 @@ func (f *explainFlags) writeTimeline(cmd *cobra.Command, log *trace.Log, w io.Wr
 		}
 		return chart.Add(e, visible)
 	})
+	chart.Start, chart.End = f.covered(log)
 	if log.HasResults { // a picture is passed on without the warnings
 		chart.Note = "by the rules, not as recorded (see lkactor check)"
 	}

@@ -22,7 +22,7 @@ import (
 const maxEvents = 300_000
 
 var (
-	// ErrEmpty is returned for a chart without events.
+	// ErrEmpty is returned for a chart without any event, lease, wait or outage.
 	ErrEmpty = errors.New("nothing to draw: no event on a lock matches")
 	// ErrTooLarge is returned if there are too many events for the output format.
 	ErrTooLarge = errors.New("too many events to draw")
@@ -36,6 +36,9 @@ type Chart struct {
 	Moves bool // whether to mark where a set moves to another queue
 	// Lock, if not empty, is the lock for which the events have been selected.
 	Lock string
+	// Start and End are the period that has been read, by default that of the events. The chart
+	// shows the part of it in which there is something to draw.
+	Start, End trace.Time
 
 	summary trace.Summary
 	lanes   map[string]*lane

@@ -2,6 +2,7 @@ package timeline
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -44,38 +45,36 @@ func zonesOf(location *time.Location, from, to float64) (zones []zone) {
 
 // layout closes the open bars and assigns rows.
 func (c *Chart) layout() (*layout, error) {
-	if c.summary.Events == 0 {
-		return nil, ErrEmpty
-	}
-	out := &layout{
-		Title: escape.Message(c.Title),
-		Scope: strings.TrimSuffix(c.summary.Scope()+"; "+c.Note, "; "),
-		Wall:  c.summary.First.IsWall(),
-		From:  c.summary.First.Seconds(),
-		To:    c.summary.Last.Seconds(),
-	}
-
-	// Open bars extend a little beyond the last event, so that the newest ones are visible.
-	margin := math.Abs(out.To-out.From) / 8
-	if margin == 0 {
-		// Adding 1 to a very large timestamp would be lost to rounding.
-		margin = max(1, math.Abs(out.To)/1e12)
-	}
-	out.To += margin
 	for _, b := range c.open {
-		b.To = min(b.To, out.To)
 		c.lane(b.lock).Bars = append(c.lane(b.lock).Bars, b)
 	}
 	clear(c.open)
 
+	c.Start = cmp.Or(c.Start, c.summary.First)
+	c.End = cmp.Or(c.End, c.summary.Last)
+	scope := c.summary.Scope()
+	if c.summary.Events == 0 {
+		scope = fmt.Sprintf("no events from %s to %s", c.Start, c.End)
+	}
+	out := &layout{
+		Title: escape.Message(c.Title),
+		Scope: strings.TrimSuffix(scope+"; "+c.Note, "; "),
+		Wall:  c.Start.IsWall(),
+	}
+	out.From, out.To = c.span()
+	service := c.serviceLane(out)
+	if len(c.lanes) == 0 && service.Bars == nil {
+		return nil, ErrEmpty
+	}
+
 	used := map[trace.Kind]bool{trace.Granted: true}
-	if service := c.serviceLane(out); service.Bars != nil || service.Markers != nil {
+	if service.Bars != nil || service.Markers != nil {
 		out.Lanes = append(out.Lanes, service)
 		used[trace.Stalled] = service.Bars != nil
 		used[trace.LeaderChanged] = service.Markers != nil
 	}
 	if out.Wall {
-		out.location = c.summary.First.Wall.Location()
+		out.location = c.Start.Wall.Location()
 		out.Zones = zonesOf(out.location, min(out.From, out.To), max(out.From, out.To))
 	}
 	for _, lock := range c.locksByWaiting(out.From) {
@@ -103,6 +102,30 @@ func (c *Chart) layout() (*layout, error) {
 	return out, nil
 }
 
+// span returns the times between which the locks' events and bars lie, and cuts off the bars that
+// are still open at the end.
+func (c *Chart) span() (from, to float64) {
+	from = cmp.Or(c.summary.First, c.Start).Seconds()
+	to = cmp.Or(c.summary.Last, c.Start).Seconds()
+	// The span extends a little beyond the last event, so that the newest bars are visible.
+	margin := math.Abs(to-from) / 8
+	if margin == 0 {
+		// Adding 1 to a very large timestamp would be lost to rounding.
+		margin = max(1, math.Abs(to)/1e12)
+	}
+	to += margin
+
+	end := max(to, c.End.Seconds())
+	for _, l := range c.lanes {
+		for _, b := range l.Bars {
+			b.To = min(b.To, end)
+			from = min(from, max(b.From, c.Start.Seconds()))
+			to = max(to, b.To)
+		}
+	}
+	return from, to
+}
+
 // locksByWaiting returns the locks that have a lane, ordered by their total waiting time since
 // from, and then by name. A large chart thus opens on the locks that mattered.
 func (c *Chart) locksByWaiting(from float64) []string {
@@ -119,17 +142,17 @@ func (c *Chart) locksByWaiting(from float64) []string {
 	})
 }
 
-// serviceLane returns the lane for the outages that overlap the period of out. It extends the
-// period to show them in full, because an outage may begin before the expiry that it causes and end
-// after it.
+// serviceLane returns the lane for the outages that begin by c.End. It extends the period of out to
+// show them in full, because an outage may begin before the expiry that it causes and end after it.
 func (c *Chart) serviceLane(out *layout) *lane {
 	l := &lane{Name: "(service)", Rows: 1}
 	first := out.From
-	last := out.To
 	for _, e := range c.outages {
 		from := cmp.Or(e.Since, e.At).Seconds()
 		to := e.At.Seconds()
-		if to < first || from > last {
+		// A history begins with an election, which may be long before the first event.
+		isEarlyElection := to < first && !e.Since.Valid
+		if isEarlyElection || from > c.End.Seconds() {
 			continue
 		}
 		out.From = min(out.From, from)
