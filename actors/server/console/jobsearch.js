@@ -4,10 +4,12 @@
 import { serverNow, streamAdmin } from "./api.js";
 
 // After a search, the next one waits for minPauseMillis, and for pauseFactor times as long as the
-// search took.
+// server worked on it.
 const minPauseMillis = 10000;
 const pauseFactor = 20;
-// The server responds about once a second, so a search that is silent for this long has failed.
+// The server responds about once a second while it works, so a longer silence is a stall of the
+// server, the network or the browser. A search that is silent for maxSilenceMillis has failed.
+const maxStepMillis = 1500;
 const maxSilenceMillis = 30000;
 
 let current;
@@ -22,6 +24,11 @@ export function onJobSearchChange(listener) {
 export function stopJobSearch() {
   current?.controller?.abort();
   current = undefined;
+}
+
+/** Ends the pause after the last search, so that the next poll repeats it. */
+export function expireJobSearch() {
+  if (current) current.dueAt = 0;
 }
 
 /**
@@ -50,7 +57,8 @@ export async function repeatJobSearch() {
   const search = current;
   if (search.running) return;
   const controller = new AbortController();
-  const start = performance.now();
+  let lastResponse = performance.now();
+  let worked = 0;
   const time = serverNow();
   const watch = () => setTimeout(() => controller.abort(), maxSilenceMillis);
   let watchdog = watch();
@@ -60,6 +68,8 @@ export async function repeatJobSearch() {
     await streamAdmin("ListJobs", search.request, controller.signal, (answer) => {
       clearTimeout(watchdog);
       watchdog = watch();
+      worked += Math.min(performance.now() - lastResponse, maxStepMillis);
+      lastResponse = performance.now();
       if (answer.provisional && search.answer && !search.answer.provisional) return;
       Object.assign(search, { answer, time, error: undefined });
       notify();
@@ -68,8 +78,7 @@ export async function repeatJobSearch() {
     search.error = error;
   }
   clearTimeout(watchdog);
-  const end = performance.now();
   search.running = false;
-  search.dueAt = end + Math.max(minPauseMillis, search.error ? 0 : pauseFactor * (end - start));
+  search.dueAt = performance.now() + Math.max(minPauseMillis, search.error ? 0 : pauseFactor * worked);
   notify();
 }

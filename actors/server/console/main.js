@@ -11,7 +11,7 @@
 import { call, callAdmin, ignore, seesCluster, serverNow } from "./api.js";
 import { render } from "./dom.js";
 import { printable } from "./format.js";
-import { onJobSearchChange, stopJobSearch } from "./jobsearch.js";
+import { expireJobSearch, onJobSearchChange, stopJobSearch } from "./jobsearch.js";
 import { onAPIKeyChange } from "./key.js";
 import * as deadlock from "./pages/deadlock.js";
 import * as jobs from "./pages/jobs.js";
@@ -92,6 +92,8 @@ function reload() {
 }
 
 function onLoad({ value, error }) {
+  const isBack = !error && ["unreachable", "unavailable"].includes(app.error?.code);
+  if (isBack) expireJobSearch();
   app.error = error;
   if (!error) {
     loaded = { data: value };

@@ -17,7 +17,7 @@ export const findRun = (search, id) => search?.answer?.runs.find(({ session }) =
 
 /**
  * Starts or continues the lookup of a session's run, beginning with a query for searchJobs. It
- * returns {jobSearch, locks}: the current search, and the run's locks if the history has them.
+ * returns {jobSearch, locks}: the current search, and the result of readLocks if there is a history.
  */
 export async function searchRun(id, query) {
   const key = JSON.stringify([apiKey(), id, query]);
@@ -49,16 +49,21 @@ function nextQuery({ request, answer }) {
   return hasMore && isEarlier ? { ...request, to } : undefined;
 }
 
-// Returns the locks that a run has held or asked for, or undefined if its history takes too long to
-// read.
+// Returns {names, isPartial} for the locks that a run has held or asked for, or undefined if its
+// history takes too long to read. A request for several locks leaves events only on those that it
+// has reached, and a refusal does not even say how many locks it was for.
 async function readLocks({ session, started, ended }) {
   const request = { sessionPrefix: session.name, from: started, to: ended };
   const locks = new Set();
+  let isRefused = false;
+  let setSize = 0;
   const timeout = AbortSignal.timeout(locksTimeoutMillis);
   try {
     await streamAdmin("ReadHistory", request, timeout, ({ events }) => {
       for (const event of events) {
         if (event.session?.id !== session.id) continue;
+        isRefused ||= event.type === "EVENT_TYPE_REFUSED";
+        setSize = Math.max(setSize, event.setSize);
         for (const lock of [event.lock, ...event.locks]) if (lock) locks.add(lock);
       }
     });
@@ -66,5 +71,5 @@ async function readLocks({ session, started, ended }) {
     if (timeout.aborted) return undefined;
     throw error;
   }
-  return [...locks];
+  return { names: [...locks], isPartial: isRefused || setSize > locks.size };
 }

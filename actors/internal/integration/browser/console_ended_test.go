@@ -82,3 +82,24 @@ func TestConsoleShowsTheTimesOfAFailedJobWithoutAHistory(t *testing.T) {
 	p.awaitText(".facts", "Ended 20")
 	p.wantText(".facts", "Locks include L")
 }
+
+func TestConsoleSaysThatAJobHadMoreLocksThanItShows(t *testing.T) {
+	t.Parallel()
+	ids := make(map[bool]string)
+	s := serveAfter(t, time.Now().Add(-time.Hour), func(s *consoleServer) {
+		s.begin("b")
+		for _, noWait := range []bool{true, false} {
+			ids[noWait] = s.send(openRequest("job", time.Hour, nil)).GetOpenSession().SessionId
+			locks := []*pb.Claim{{Lock: "a", NoWait: noWait}, {Lock: "b", NoWait: noWait}, {Lock: "c", NoWait: noWait}}
+			s.send(acquireRequest(&pb.AcquireRequest{SessionId: ids[noWait], Seq: 1, Locks: locks}))
+			s.finish(ids[noWait], nil)
+		}
+	})
+
+	p := openConsole(t, s.url, "#/session?job=job&id="+ids[true])
+	p.awaitText(".heading", "job refused")
+	p.awaitText(".facts", "Locks include b")
+	p.visit("#/session?job=job&id=" + ids[false])
+	p.awaitText(".heading", "job stopped waiting")
+	p.awaitText(".facts", "Locks include b")
+}

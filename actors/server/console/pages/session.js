@@ -138,9 +138,11 @@ const blockedCard = (blocked, truncated) =>
     truncated && note("There are too many to list them all. Open a blocked session to see what it blocks."),
   );
 
-// Only the history has all the locks of a run. The run itself names one.
+// The run itself names only one of its locks. The history may have the others.
 const runFacts = ({ started, ended, waited, worked, lock }, locks) => [
-  locks?.length > 0 ? ["Locks", lockList(locks, maxListedLocks)] : lock && ["Locks include", lockLink(lock)],
+  locks?.names.length > 0
+    ? [locks.isPartial ? "Locks include" : "Locks", lockList(locks.names, maxListedLocks)]
+    : lock && ["Locks include", lockLink(lock)],
   started && ["Started", timeOfDay(started)],
   ended && ["Ended", timeOfDay(ended)],
   waited && ["Waited", duration(waited)],

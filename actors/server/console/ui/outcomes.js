@@ -10,14 +10,21 @@ const verbs = new Map([
   ["OUTCOME_KIND_LEASE_LOST", "lost its lease"],
 ]);
 
+// See ExitDrained in sequencer/pb.
+const exitDrained = 1 << 16;
+
+/** Reports whether an outcome is that of a graph's run that was drained. */
+export const isDrained = ({ kind, exitCode }) => kind === "OUTCOME_KIND_FAILED" && exitCode === exitDrained;
+
 /** Reports whether a job has reported an outcome other than success. */
 export const isFailure = (outcome) => Boolean(outcome) && outcome.kind !== "OUTCOME_KIND_SUCCEEDED";
 
 /** Returns a text such as "failed (exit code 3)". */
 export function outcomeText({ kind, exitCode, signal }) {
+  if (isDrained({ kind, exitCode })) return "drained";
   const verb = verbs.get(kind) ?? "ended";
   if (signal) return `${verb} (signal ${signal})`;
-  return exitCode ? `${verb} (exit code ${exitCode})` : verb;
+  return exitCode && exitCode !== exitDrained ? `${verb} (exit code ${exitCode})` : verb;
 }
 
 /** Returns the label for an outcome, or a placeholder if the job has reported none. */

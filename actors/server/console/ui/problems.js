@@ -7,7 +7,7 @@ import { ago, duration, secondsSince, timeOfDay } from "../format.js";
 import { href } from "../route.js";
 import { card, icon, note } from "./components.js";
 import { hidden, lockLink, lockList, name, sessionOnHost } from "./names.js";
-import { outcomeText } from "./outcomes.js";
+import { isDrained, outcomeText } from "./outcomes.js";
 
 const problemsPerKind = 5;
 const secondsPerDay = 24 * 60 * 60;
@@ -78,9 +78,9 @@ function describe(event, expiries) {
   const { type, session, lock, locks, token, outcome } = event;
   if (outcome) {
     const under = locks.length > 0 && [locks.length > 1 ? " Locks: " : " Lock: ", lockList(locks), "."];
-    const verb = outcome.kind === "OUTCOME_KIND_CANCELED" ? " was " : " ";
+    const verb = outcome.kind === "OUTCOME_KIND_CANCELED" || isDrained(outcome) ? " was " : " ";
     const text = [sessionOnHost(session), verb, outcomeText(outcome), ".", under];
-    return { tone: "bad", iconName: "alert", title: "Job failed", text };
+    return { tone: "bad", iconName: "alert", title: isDrained(outcome) ? "Run drained" : "Job failed", text };
   }
   if (type === "EVENT_TYPE_DEADLOCK") {
     const cycle = h("a", { href: href("deadlock", { revision: event.revision }) }, "Show the cycle");
