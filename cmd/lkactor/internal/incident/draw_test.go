@@ -33,6 +33,8 @@ func TestTimelineShowsALeaseUntilTheEndOfThePeriod(t *testing.T) {
 	s.explain("--format html"+quiet, `"from":1772334060,"to":1772334120,"lanes":[{"name":"L"`, `!"name":"M"`)
 	s.explain("--format svg"+quiet, ">holder holds token 1<", "no events from 2026-03-01T03:01:00", "!NaN")
 	s.explain("--format svg --from 2026-03-01T03:01:00Z --to 2026-03-01T03:01:00Z", "holder holds token 1", "!NaN")
+	// An idle server records nothing, so a period may begin shortly after the history's end.
+	s.explain("--format svg --from 2026-03-01T03:10:05Z", "holder holds token 1", "no events since 2026-03-01T03:10:05")
 	_, err := runExplain(t, s.dir, "--format=svg", "--lock=M", "--from=2026-03-01T03:01:00Z")
 	if !errors.Is(err, timeline.ErrEmpty) {
 		t.Errorf("got %v for a lock that was free, want %v", err, timeline.ErrEmpty)

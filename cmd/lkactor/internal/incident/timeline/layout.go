@@ -53,7 +53,9 @@ func (c *Chart) layout() (*layout, error) {
 	c.Start = cmp.Or(c.Start, c.summary.First)
 	c.End = cmp.Or(c.End, c.summary.Last)
 	scope := c.summary.Scope()
-	if c.summary.Events == 0 {
+	if c.summary.Events == 0 && c.Start.Seconds() > c.End.Seconds() {
+		scope = fmt.Sprintf("no events since %s", c.Start) // an idle server records nothing
+	} else if c.summary.Events == 0 {
 		scope = fmt.Sprintf("no events from %s to %s", c.Start, c.End)
 	}
 	out := &layout{
