@@ -16,7 +16,7 @@ func TestRedoDoesNotRestartAnotherRedoThatWasCanceled(t *testing.T) {
 		s.check(s.runs.Cancel(s.Context(), "1"))
 		err := s.runs.Redo(s.Context(), "1", "sum")
 		wantError(s.T, err, client.ErrInvalidArgument)
-		wantText(s.T, err, "call Withdraw first")
+		wantText(s.T, err, "call Withdraw, and then Redo")
 		s.check(s.runs.Withdraw(s.Context(), "1"))
 		s.redo("1", "sum")
 		s.release("1 undo sum, 1 sum", tasks...)

@@ -26,6 +26,8 @@ func TestRunRefusesARoleThatCannotSeeAPrunedOrCanceledRun(t *testing.T) {
 			}
 			rs := graph.RunsOf(l, name)
 			h.check(rs.Submit(h.ctx, "1"))
+			narrow := h.newRole(h.table+"_"+name[:1], "SELECT ON lkactor_fence", "SELECT, UPDATE ON lkactor_runs")
+			h.wantAdvice(graph.RunsOf(sqlfence.NewLedger(narrow.db, h.dialect), name).Cancel(h.ctx, "1"), "lkactor_fence")
 			if name == "pruned" {
 				h.check(run(l))
 				h.check(rs.Prune(h.ctx, time.Now()))

@@ -101,7 +101,7 @@ func newRoot() *cobra.Command {
 		Long: "lkactor is a lock service for batch jobs, with leases and fencing tokens.",
 		Example: `  lkactor demo
   lkactor serve
-  lkactor run --lock exports/daily -- ./export.sh
+  lkactor run --lock exports/daily --name export -- ./export.sh
   lkactor locks`,
 		CompletionOptions: cobra.CompletionOptions{HiddenDefaultCmd: true},
 		SilenceErrors:     true, // Run prints them
