@@ -178,7 +178,7 @@ func TestSessionNamesTheInnermostParentsThatFit(t *testing.T) {
 				2: {"host": "", "pid": "", "x": strings.Repeat("x", 4000)},
 				0: manyLabels,
 			} {
-				_, err := s.client.Run(ctx, client.Job{Metadata: metadata}, noWork)
+				_, err := s.client.Run(ctx, client.Job{Name: "job", Metadata: metadata}, noWork)
 				check(t, err)
 				opens, _ := s.sent("open_session")
 				got := opens[len(opens)-1].GetOpenSession().Metadata[pb.MetadataParents]

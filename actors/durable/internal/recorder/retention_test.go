@@ -37,7 +37,9 @@ func TestHistoryLeavesRoomForTheLog(t *testing.T) {
 		for n := uint64(50); n <= 2000; n += 50 {
 			record(t, r, n-49, n)
 			synctest.Wait()
-			if free(r.dir) < total/4 {
+			// The writer's measurement can miss the file that is being compressed at that moment.
+			const oneCompressedFile = 1000
+			if free(r.dir) < total/4-oneCompressedFile {
 				t.Fatalf("only %d bytes are free", free(r.dir))
 			}
 		}
