@@ -15,7 +15,7 @@ func TestRunWithADefaultNameMakesGoodOnlyItsOnceValue(t *testing.T) {
 	n.end(day("mon"), failed)
 	n.end(day("tue"), succeeded)
 	checkRows(t, n.ask(jobs.Query{}), "sh FAILING 1/2: failed with exit code 3; then succeeded, "+
-		"but unnamed runs may be different jobs; name the job with --name, Job.Name or Client(name=)")
+		"but unnamed runs may be different jobs; name the job with --name, Name in Go, or name= in Python")
 	n.end(day("mon"), succeeded)
 	checkRows(t, n.ask(jobs.Query{}), "sh RECOVERED 1/3: recovered; succeeded")
 }
