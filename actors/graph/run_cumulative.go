@@ -1,0 +1,130 @@
+package graph
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/leasekeeper/lkactor/actors/fence"
+	"github.com/leasekeeper/lkactor/actors/graph/internal/plan"
+	"github.com/leasekeeper/lkactor/actors/internal/runs"
+)
+
+// This file implements [Task.Cumulative]. A graph with such a task cannot have Overlap, so the run
+// attempt holds the graph's lock exclusively, and no other run of the graph is executing.
+
+var errNotSubmitted = errors.New("the graph has a Cumulative task, so call Runs.Submit for this ID first")
+
+// A canceledPreviousError means that the run with the next lower ID is canceled.
+type canceledPreviousError struct {
+	error
+	id string
+}
+
+func (e canceledPreviousError) Unwrap() error { return e.error }
+
+// checkNeighbors returns a rejection unless the run in row may undo and execute its cumulative
+// tasks. If the run with the next lower ID is queued, checkNeighbors moves it ahead of this run, and
+// returns runs.ErrNotDue.
+func (r *runAttempt) checkNeighbors(ctx context.Context, row runs.Row) (rejection, _ error) {
+	if err := r.runs.setFlag(ctx, hasCumulative); err != nil {
+		return nil, err
+	}
+	previous, err := r.runs.ledger.Runs().Previous(ctx, r.Name, r.ID)
+	switch {
+	case err != nil:
+		return nil, err
+	case previous.State == runs.Canceled && previous.ID != row.Omitted():
+		return canceledPreviousError{runs.Errorf("its Cumulative tasks need the output of the run %q, which is canceled; "+
+			"Resume that run, or Resume this run to continue without it", previous.ID), previous.ID}, nil
+	case r.checkLength(previous) != nil:
+		return r.checkLength(previous), nil
+	case previous.Queue > runs.NoQueue:
+		err := r.runs.update(ctx, previous.ID, withoutPlan, func(other *runs.Row) error { return other.MoveBefore(row) })
+		return nil, cmp.Or(err, fmt.Errorf("%w: its Cumulative tasks need the run %q first", runs.ErrNotDue, previous.ID))
+	}
+	later, err := r.runs.ledger.Runs().Later(ctx, r.Name, r.ID)
+	for _, other := range later {
+		if len(r.redo.Batches) > 0 && other.State == runs.Done && err == nil {
+			// Prune may have selected that run before this redo was requested. A new revision makes
+			// Prune skip it, or this run could not replace the output that it is about to delete.
+			err = r.runs.update(ctx, other.ID, withoutPlan, func(current *runs.Row) error { other = *current; return nil })
+		}
+		if other.IsPruned() {
+			return laterPrunedError(other.ID), err
+		}
+		if rejection := r.checkLength(other); rejection != nil {
+			return rejection, err
+		}
+	}
+	return nil, err
+}
+
+// checkLength returns an error if the order of the run and its neighbor is in doubt, as with the
+// IDs 9 and 10. It ignores a canceled neighbor, so that an operator can get rid of a mistyped ID.
+func (r *runAttempt) checkLength(neighbor runs.Row) error {
+	if neighbor.ID == "" || neighbor.State == runs.Canceled || len(neighbor.ID) == len(r.ID) {
+		return nil
+	}
+	return runs.Errorf("Cumulative tasks compare IDs as text, in which 10 comes before 9, so the IDs %q and %q must have "+
+		"the same length; pad numbers with zeros, and Cancel a run whose ID is wrong", r.ID, neighbor.ID)
+}
+
+func laterPrunedError(id string) error {
+	return runs.Errorf("the later run %q is pruned, so its Cumulative tasks cannot be redone; "+
+		"call Withdraw to give up a redo of this run, or else Cancel", id)
+}
+
+// outdateLater asks the runs with higher IDs to redo their cumulative tasks, before the cumulative
+// task n is executed. It does so once in each run attempt.
+//
+// It must precede the task, because after a crash nothing would remember that it is due. It must
+// also follow the tasks before n, so that a redo whose source is gone leaves the later runs alone.
+func (g *guard) outdateLater(ctx context.Context, n *plan.Node) error {
+	if !n.IsCumulative || n.Undoes != nil {
+		return nil
+	}
+	return g.outdating.Do(ctx, func() (err error) {
+		if !g.hasOutdated {
+			err = g.retryWithTimeout(ctx, g.contexts.dispatch, g.storeRequests)
+			g.hasOutdated = err == nil
+		}
+		return err
+	})
+}
+
+// storeRequests does the work of outdateLater. It is idempotent.
+//
+// A restore could lose the requests, and yet keep the run attempt's token, which is older. So
+// storeRequests stores the token again under outdatedScope, and then checks that the requests are
+// still there. The transaction of each cumulative task checks that second token.
+func (g *guard) storeRequests(ctx context.Context) error {
+	rs, id := g.owned.runs, g.owned.id
+	later, err := rs.ledger.Runs().Later(ctx, rs.name, id)
+	for _, row := range later {
+		if err == nil && !row.IsOutdated() {
+			g.needsOutdatedToken.Store(true)
+			err = rs.update(ctx, row.ID, withoutPlan, func(row *runs.Row) error { return row.MarkOutdated(id, time.Now()) })
+		}
+		if errors.Is(err, ErrPruned) {
+			return laterPrunedError(row.ID)
+		}
+	}
+	if err != nil || !g.needsOutdatedToken.Load() {
+		return err
+	}
+	if err = rs.ledger.Present(ctx, outdatedScope(g.scope), g.token); err == nil {
+		later, err = rs.ledger.Runs().Later(ctx, rs.name, id)
+	}
+	isLost := func(row runs.Row) bool { return !row.IsOutdated() }
+	if errors.Is(err, fence.ErrStaleToken) || err == nil && slices.ContainsFunc(later, isLost) {
+		return fmt.Errorf("%w: a later run has lost the request to redo its Cumulative tasks", errLedgerChanged)
+	}
+	return err
+}
+
+// outdatedScope cannot collide with a [preparedScope], whose number has no leading zero.
+func outdatedScope(runScope string) string { return runScope + "#00" }
