@@ -178,6 +178,17 @@ func TestCorrectionReachesTheLaterDays(t *testing.T) {
 			b.setSource(10, "2")
 			b.check(b.runs.Backfill(b.Context(), "2"))
 		},
+		"the days were loaded before they were submitted": func(b *books) {
+			b.setSource(10, "1", "2", "3")
+			tasks := b.tasks()
+			tasks[1].Cumulative = false
+			for _, day := range []string{"1", "2", "3"} {
+				_, err := graph.Run(b.Context(), b.env.Client, graph.Graph{Name: "g", ID: day, Tasks: tasks})
+				b.check(err)
+			}
+			b.submit("1", "2", "3")
+			b.correct("1")
+		},
 		"days are queued in reverse": func(b *books) {
 			b.setSource(10, "1", "2", "3")
 			b.check(b.runs.Backfill(b.Context(), "1"))
@@ -283,7 +294,57 @@ func TestOutdatedDayIsRedoneAfterARollbackOrARunByHand(t *testing.T) {
 		_, err := graph.Run(b.Context(), b.env.Client, graph.Graph{Name: "g", ID: "2", Tasks: b.tasks()[:1]})
 		wantText(b.T, err, `the graph has no task "total"`)
 		b.isCumulative = false
+		b.breakWork("2 undo total", failing(1))
 		b.settle()
+		b.wantRightTotals()
+
+		b.setSource(30, "1")
+		b.redo("1", "sales")
+		b.settle()
+		b.wantRightTotals()
+	})
+}
+
+func TestOutdatedDayThatNeverHadACumulativeTaskNeedsADecision(t *testing.T) {
+	withBooks(t, func(b *books) {
+		b.isCumulative = false
+		b.load("1", "2")
+		b.isCumulative = true
+		b.outdate()
+		b.isCumulative = false
+		b.settle()
+		b.wantStatus("2", "failed: an earlier run has changed, but this run's graph has no Cumulative task")
+		b.resume("2")
+		b.release("", b.tasks()...)
+		b.wantStatus("2", "done")
+	})
+}
+
+func TestNewDayDoesNotSilentlyPassAnOlderDayThatLostItsOutput(t *testing.T) {
+	withBooks(t, func(b *books) {
+		b.load("1", "2")
+		b.setSource(0, "1")
+		b.redo("1", "sales")
+		b.settle()
+		b.check(b.runs.Cancel(b.Context(), "1"))
+		b.load("3", "4")
+		b.wantStatus("3", `failed: its Cumulative tasks need the run "1"`)
+		b.resume("3")
+		b.settle()
+		b.wantStatus("4", "done")
+	})
+}
+
+func TestResumedDayWakesTheDayThatFailedWithoutIt(t *testing.T) {
+	withBooks(t, func(b *books) {
+		b.load("1", "2", "3")
+		b.outdate()
+		b.check(b.runs.Cancel(b.Context(), "2"))
+		defer b.serve(graph.Service{Backoff: 24 * time.Hour}, b.tasks()...)()
+		synctest.Sleep(time.Minute)
+		b.wantStatus("3", "failed")
+		b.resume("2")
+		synctest.Sleep(time.Minute)
 		b.wantRightTotals()
 	})
 }
@@ -294,7 +355,7 @@ func TestRunWithoutACanceledDayNeedsOneResume(t *testing.T) {
 		b.check(b.runs.Cancel(b.Context(), "1"))
 		b.resume("2") // too early to count as a decision
 		b.settle()
-		b.wantStatus("2", `failed: its Cumulative tasks need the output of the run "1", which is canceled; Resume`)
+		b.wantStatus("2", `failed: its Cumulative tasks need the run "1", which is canceled; Resume`)
 		b.resume("2")
 		b.settle()
 		b.wantStatus("2", "failed: a task has failed")
@@ -352,9 +413,9 @@ type watchedStore struct {
 	ledger *watchedLedger
 }
 
-func (s watchedStore) FirstUnfinished(ctx context.Context, name string, since time.Time) (runs.Row, error) {
+func (s watchedStore) FirstUnfinished(ctx context.Context, name string, last runs.Queue, since time.Time) (runs.Row, error) {
 	defer s.ledger.after("FirstUnfinished")
-	return s.Store.FirstUnfinished(ctx, name, since)
+	return s.Store.FirstUnfinished(ctx, name, last, since)
 }
 
 func TestPruneDoesNotPassARedoThatStartsMeanwhile(t *testing.T) {
@@ -428,6 +489,9 @@ func TestInvalidUsesOfCumulative(t *testing.T) {
 		g := night(b.tasks()...)
 		wantText(b.T, run(g), "call Runs.Submit for this ID first")
 		wantText(b.T, run(night(graph.Task{Name: "a", Cumulative: true, Work: graph.Repeat(sleep(0))})), "needs a record")
+		mail := b.task("mail", "total")
+		mail.Undo = graph.UndoWork{}
+		wantText(b.T, run(night(append(b.tasks(), mail)...)), `task "mail" needs an Undo`)
 		g.Overlap = true
 		wantText(b.T, run(g), "remove Overlap")
 

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/fence"
@@ -30,34 +29,49 @@ func (e canceledPreviousError) Unwrap() error { return e.error }
 // tasks. If the run with the next lower ID is queued, checkNeighbors moves it ahead of this run, and
 // returns runs.ErrNotDue.
 func (r *runAttempt) checkNeighbors(ctx context.Context, row runs.Row) (rejection, _ error) {
+	store := r.runs.ledger.Runs()
 	if err := r.runs.setFlag(ctx, hasCumulative); err != nil {
 		return nil, err
 	}
-	previous, err := r.runs.ledger.Runs().Previous(ctx, r.Name, r.ID)
-	switch {
-	case err != nil:
-		return nil, err
-	case previous.State == runs.Canceled && previous.ID != row.Omitted():
-		return canceledPreviousError{runs.Errorf("its Cumulative tasks need the output of the run %q, which is canceled; "+
-			"Resume that run, or Resume this run to continue without it", previous.ID), previous.ID}, nil
-	case r.checkLength(previous) != nil:
-		return r.checkLength(previous), nil
-	case previous.Queue > runs.NoQueue:
+	previous, err := store.Previous(ctx, r.Name, r.ID)
+	if rejection := r.checkLength(previous); rejection != nil || err != nil {
+		return rejection, err
+	}
+	if previous.Queue > runs.NoQueue {
 		err := r.runs.update(ctx, previous.ID, withoutPlan, func(other *runs.Row) error { return other.MoveBefore(row) })
 		return nil, cmp.Or(err, fmt.Errorf("%w: its Cumulative tasks need the run %q first", runs.ErrNotDue, previous.ID))
 	}
+	if previous.State == runs.Done {
+		// An older run may have been canceled since then, after its redo had deleted its output.
+		if previous, err = store.FirstUnfinished(ctx, r.Name, runs.Inactive, previous.EndedAt); err != nil {
+			return nil, err
+		}
+	}
+	if previous.State == runs.Canceled && previous.ID < r.ID && previous.ID != row.Omitted() {
+		return canceledPreviousError{runs.Errorf("its Cumulative tasks need the run %q, which is canceled; Resume that run, "+
+			"or Resume this run to continue with whatever output that run has left", previous.ID), previous.ID}, nil
+	}
+	return r.checkLater(ctx)
+}
+
+// checkLater returns a rejection unless all runs with higher IDs can be redone.
+//
+// Before a redo, it also gives the finished runs among them a new revision. Prune may have selected
+// such a run before the redo was requested, and skips it only if its revision has changed.
+func (r *runAttempt) checkLater(ctx context.Context) (rejection, _ error) {
 	later, err := r.runs.ledger.Runs().Later(ctx, r.Name, r.ID)
 	for _, other := range later {
 		if len(r.redo.Batches) > 0 && other.State == runs.Done && err == nil {
-			// Prune may have selected that run before this redo was requested. A new revision makes
-			// Prune skip it, or this run could not replace the output that it is about to delete.
-			err = r.runs.update(ctx, other.ID, withoutPlan, func(current *runs.Row) error { other = *current; return nil })
-		}
-		if other.IsPruned() {
-			return laterPrunedError(other.ID), err
+			err = r.runs.update(ctx, other.ID, withoutPlan, func(current *runs.Row) error {
+				other = *current
+				return nil
+			})
 		}
 		if rejection := r.checkLength(other); rejection != nil {
 			return rejection, err
+		}
+		if other.IsPruned() {
+			return laterPrunedError(other.ID), err
 		}
 	}
 	return nil, err
@@ -70,7 +84,8 @@ func (r *runAttempt) checkLength(neighbor runs.Row) error {
 		return nil
 	}
 	return runs.Errorf("Cumulative tasks compare IDs as text, in which 10 comes before 9, so the IDs %q and %q must have "+
-		"the same length; pad numbers with zeros, and Cancel a run whose ID is wrong", r.ID, neighbor.ID)
+		"the same length; pad numbers with zeros; Cancel a run whose ID is wrong, or if it is done, give the graph a new name",
+		r.ID, neighbor.ID)
 }
 
 func laterPrunedError(id string) error {
@@ -102,28 +117,50 @@ func (g *guard) outdateLater(ctx context.Context, n *plan.Node) error {
 // storeRequests stores the token again under outdatedScope, and then checks that the requests are
 // still there. The transaction of each cumulative task checks that second token.
 func (g *guard) storeRequests(ctx context.Context) error {
-	rs, id := g.owned.runs, g.owned.id
-	later, err := rs.ledger.Runs().Later(ctx, rs.name, id)
-	for _, row := range later {
-		if err == nil && !row.IsOutdated() {
-			g.needsOutdatedToken.Store(true)
-			err = rs.update(ctx, row.ID, withoutPlan, func(row *runs.Row) error { return row.MarkOutdated(id, time.Now()) })
-		}
+	rs := g.owned.runs
+	ids, err := g.toOutdate(ctx)
+	for _, id := range ids {
+		g.needsOutdatedToken.Store(true)
+		err := rs.update(ctx, id, withoutPlan, func(row *runs.Row) error { return row.MarkOutdated(g.owned.id, time.Now()) })
 		if errors.Is(err, ErrPruned) {
-			return laterPrunedError(row.ID)
+			return laterPrunedError(id)
+		}
+		if err != nil {
+			return err
 		}
 	}
 	if err != nil || !g.needsOutdatedToken.Load() {
 		return err
 	}
 	if err = rs.ledger.Present(ctx, outdatedScope(g.scope), g.token); err == nil {
-		later, err = rs.ledger.Runs().Later(ctx, rs.name, id)
+		ids, err = g.toOutdate(ctx)
 	}
-	isLost := func(row runs.Row) bool { return !row.IsOutdated() }
-	if errors.Is(err, fence.ErrStaleToken) || err == nil && slices.ContainsFunc(later, isLost) {
+	if errors.Is(err, fence.ErrStaleToken) || err == nil && len(ids) > 0 {
 		return fmt.Errorf("%w: a later run has lost the request to redo its Cumulative tasks", errLedgerChanged)
 	}
 	return err
+}
+
+// toOutdate returns the IDs of the later runs that storeRequests must change. A failed run may be
+// waiting for this run, so it is reopened even if it already has the request.
+//
+// A row that is unchanged since its submission can have output, if [Run] executed it before that.
+// Only the next run is checked for such output, because its own redo then checks the run after it.
+func (g *guard) toOutdate(ctx context.Context) (ids []string, _ error) {
+	rs := g.owned.runs
+	later, err := rs.ledger.Runs().Later(ctx, rs.name, g.owned.id)
+	for _, row := range later {
+		needsRequest := !row.IsOutdated() || row.State == runs.Failed
+		if row.Revision == 0 && err == nil {
+			var keys []string
+			keys, err = recordReader{rs.ledger, rs.name, row.ID}.underName(ctx)
+			needsRequest = len(keys) > 0
+		}
+		if needsRequest {
+			ids = append(ids, row.ID)
+		}
+	}
+	return ids, err
 }
 
 // outdatedScope cannot collide with a [preparedScope], whose number has no leading zero.
