@@ -322,16 +322,32 @@ func TestOutdatedDayThatNeverHadACumulativeTaskNeedsADecision(t *testing.T) {
 
 func TestNewDayDoesNotSilentlyPassAnOlderDayThatLostItsOutput(t *testing.T) {
 	withBooks(t, func(b *books) {
-		b.load("1", "2")
-		b.setSource(0, "1")
-		b.redo("1", "sales")
-		b.settle()
-		b.check(b.runs.Cancel(b.Context(), "1"))
+		b.load("0", "1", "2")
+		for _, day := range []string{"1", "0"} {
+			b.setSource(0, day)
+			b.redo(day, "sales")
+			b.settle()
+			b.check(b.runs.Cancel(b.Context(), day))
+		}
 		b.load("3", "4")
-		b.wantStatus("3", `failed: its Cumulative tasks need the run "1"`)
+		b.wantStatus("3", `failed: its Cumulative tasks need the canceled runs ["0" "1"]`)
 		b.resume("3")
 		b.settle()
 		b.wantStatus("4", "done")
+	})
+}
+
+func TestCanceledDayDoesNotHideADayThatWasLoadedBeforeItsSubmission(t *testing.T) {
+	withBooks(t, func(b *books) {
+		b.setSource(10, "1", "3")
+		tasks := b.tasks()
+		tasks[1].Cumulative = false
+		_, err := graph.Run(b.Context(), b.env.Client, graph.Graph{Name: "g", ID: "3", Tasks: tasks})
+		b.check(err)
+		b.submit("1", "2", "3")
+		b.check(b.runs.Cancel(b.Context(), "2"))
+		b.settle()
+		b.wantStatus("3", `failed: its Cumulative tasks need the canceled runs ["2"]`)
 	})
 }
 
@@ -355,7 +371,7 @@ func TestRunWithoutACanceledDayNeedsOneResume(t *testing.T) {
 		b.check(b.runs.Cancel(b.Context(), "1"))
 		b.resume("2") // too early to count as a decision
 		b.settle()
-		b.wantStatus("2", `failed: its Cumulative tasks need the run "1", which is canceled; Resume`)
+		b.wantStatus("2", `failed: its Cumulative tasks need the canceled runs ["1"]; Resume`)
 		b.resume("2")
 		b.settle()
 		b.wantStatus("2", "failed: a task has failed")
@@ -413,16 +429,16 @@ type watchedStore struct {
 	ledger *watchedLedger
 }
 
-func (s watchedStore) FirstUnfinished(ctx context.Context, name string, last runs.Queue, since time.Time) (runs.Row, error) {
-	defer s.ledger.after("FirstUnfinished")
-	return s.Store.FirstUnfinished(ctx, name, last, since)
+func (s watchedStore) Unfinished(ctx context.Context, name string, last runs.Queue, since time.Time) ([]string, error) {
+	defer s.ledger.after("Unfinished")
+	return s.Store.Unfinished(ctx, name, last, since)
 }
 
 func TestPruneDoesNotPassARedoThatStartsMeanwhile(t *testing.T) {
 	withBooks(t, func(b *books) {
 		b.load("1", "2")
 		pruner := graph.RunsOf(&watchedLedger{b.db, func(query string) {
-			if query == "FirstUnfinished" && b.source("1") != 0 {
+			if query == "Unfinished" && b.source("1") != 0 {
 				b.setSource(0, "1")
 				b.redo("1", "sales")
 				b.settle()

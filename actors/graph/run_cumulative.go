@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/fence"
@@ -17,10 +18,10 @@ import (
 
 var errNotSubmitted = errors.New("the graph has a Cumulative task, so call Runs.Submit for this ID first")
 
-// A canceledPreviousError means that the run with the next lower ID is canceled.
+// A canceledPreviousError means that the run needs earlier runs that are canceled.
 type canceledPreviousError struct {
 	error
-	id string
+	ids []string
 }
 
 func (e canceledPreviousError) Unwrap() error { return e.error }
@@ -41,15 +42,17 @@ func (r *runAttempt) checkNeighbors(ctx context.Context, row runs.Row) (rejectio
 		err := r.runs.update(ctx, previous.ID, withoutPlan, func(other *runs.Row) error { return other.MoveBefore(row) })
 		return nil, cmp.Or(err, fmt.Errorf("%w: its Cumulative tasks need the run %q first", runs.ErrNotDue, previous.ID))
 	}
-	if previous.State == runs.Done {
-		// An older run may have been canceled since then, after its redo had deleted its output.
-		if previous, err = store.FirstUnfinished(ctx, r.Name, runs.Inactive, previous.EndedAt); err != nil {
-			return nil, err
-		}
+	// This finds the previous run if it is canceled. It also finds an older run that was canceled
+	// since the previous run ended, perhaps after its redo had deleted its output.
+	canceled, err := store.Unfinished(ctx, r.Name, runs.Inactive, previous.EndedAt)
+	if err != nil {
+		return nil, err
 	}
-	if previous.State == runs.Canceled && previous.ID < r.ID && previous.ID != row.Omitted() {
-		return canceledPreviousError{runs.Errorf("its Cumulative tasks need the run %q, which is canceled; Resume that run, "+
-			"or Resume this run to continue with whatever output that run has left", previous.ID), previous.ID}, nil
+	omitted := plan.SetOf(row.Omitted())
+	canceled = slices.DeleteFunc(canceled, func(id string) bool { return id >= r.ID || omitted[id] })
+	if len(canceled) > 0 {
+		return canceledPreviousError{runs.Errorf("its Cumulative tasks need the canceled runs %s; Resume those runs, "+
+			"or Resume this run to continue with whatever output they have left", plan.Quote(canceled)), canceled}, nil
 	}
 	return r.checkLater(ctx)
 }
@@ -145,7 +148,7 @@ func (g *guard) storeRequests(ctx context.Context) error {
 // waiting for this run, so it is reopened even if it already has the request.
 //
 // A row that is unchanged since its submission can have output, if [Run] executed it before that.
-// Only the next run is checked for such output, because its own redo then checks the run after it.
+// Only the next such run is checked for such output, because its own redo then checks the run after it.
 func (g *guard) toOutdate(ctx context.Context) (ids []string, _ error) {
 	rs := g.owned.runs
 	later, err := rs.ledger.Runs().Later(ctx, rs.name, g.owned.id)

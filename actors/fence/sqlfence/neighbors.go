@@ -3,7 +3,7 @@ package sqlfence
 import (
 	"context"
 	"slices"
-	"strings"
+
 	"time"
 
 	"github.com/leasekeeper/lkactor/actors/internal/runs"
@@ -18,14 +18,15 @@ func (t runsTable) Previous(ctx context.Context, graph, id string) (runs.Row, er
 
 func (t runsTable) Later(ctx context.Context, graph, id string) ([]runs.Row, error) {
 	const query = selectRuns + ` AND id > ? AND (redo IS NULL OR redo <> ? OR state = '` + runs.Failed + `')
-		AND (revision <> 0 OR id = (SELECT min(id) FROM lkactor_runs WHERE graph = ? AND id > ?)) ORDER BY id`
+		AND (revision <> 0 OR id = (SELECT min(id) FROM lkactor_runs WHERE graph = ? AND id > ? AND queue >= 0)) ORDER BY id`
 	return t.query(ctx, t.db, query, graph, id, runs.Encode([]string{runs.Outdated}), graph, id)
 }
 
-func (t runsTable) FirstUnfinished(ctx context.Context, graph string, last runs.Queue, since time.Time) (runs.Row, error) {
-	query := t.withIndex(ctx, "queue", selectRuns) + isNotDone + ` AND queue <= ? AND (queue > 0 OR ended_at >= ?)`
+func (t runsTable) Unfinished(ctx context.Context, graph string, last runs.Queue, since time.Time) (ids []string, _ error) {
+	query := t.withIndex(ctx, "queue", `SELECT id FROM lkactor_runs WHERE graph = ?`) + isNotDone +
+		` AND queue <= ? AND (queue > 0 OR ended_at >= ?)`
 	// With ORDER BY id, the database would scan the finished runs in the primary key.
-	rows, err := t.query(ctx, t.db, query, graph, int64(last), since.UnixMicro())
-	slices.SortFunc(rows, func(a, b runs.Row) int { return strings.Compare(a.ID, b.ID) })
-	return append(rows, runs.Row{})[0], err
+	ids, err := t.queryTexts(ctx, t.db, query, graph, int64(last), since.UnixMicro())
+	slices.Sort(ids)
+	return ids, t.explain(ctx, err)
 }

@@ -36,8 +36,8 @@ func (r *Row) MarkOutdated(by string, now time.Time) error {
 	return err
 }
 
-// Omitted returns the ID of the canceled run without which Resume has let this run continue, or "".
-func (r Row) Omitted() string { return r.reasons().Omitted }
+// Omitted returns the IDs of the canceled runs without which Resume has let this run continue.
+func (r Row) Omitted() []string { return r.reasons().Omitted }
 
 // MoveBefore gives a queued run the position of next, unless it is already ahead. next must have a
 // higher ID, which then breaks the tie.
