@@ -180,3 +180,14 @@ func TestReplicaThatStartsInAnOutageWaits(t *testing.T) {
 	await(" done ")
 	d.drain(cmd)
 }
+
+func TestStandbyExitsWithZeroAfterSIGTERM(t *testing.T) {
+	t.Parallel()
+	d := deployment{t, t.TempDir(), "", "", time.Now().In(zone).AddDate(0, 0, -1)}
+	leader, _, await := d.start()
+	await(" done ")
+	standby, _, await := d.start()
+	await("standing by")
+	d.drain(standby)
+	d.drain(leader)
+}
