@@ -5,6 +5,8 @@ import (
 	"database/sql"
 	"fmt"
 	"log"
+	"os/signal"
+	"syscall"
 
 	"github.com/asynkron/protoactor-go/actor"
 
@@ -50,8 +52,8 @@ func Example() {
 	}
 }
 
-// An actor must not block, so it runs the graph as a job. Stopping the job interrupts the run, and a
-// restart by its supervisor resumes it.
+// An actor must not block, so it executes a single run as a job. Stopping the job interrupts the
+// run, and a restart by its supervisor resumes it.
 func ExampleRun_actor() {
 	var system *actor.ActorSystem
 	var engine *actors.Engine
@@ -70,4 +72,27 @@ func ExampleRun_actor() {
 			fmt.Println(results, msg.Err)
 		}
 	}))
+}
+
+// A service calls Serve outside its actors, so the runs continue if an actor restarts.
+func ExampleRuns_Serve() {
+	var system *actor.ActorSystem
+	var host *actor.PID // your actor, which receives a graph.Ended for each run
+	var election sqlfence.Election
+	var runs *graph.Runs
+	var night graph.Graph
+
+	drain, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	defer stop()
+	err := actors.Lead(drain, system, actors.Config{}, election, func(serving context.Context, c *client.Client) error {
+		// Without WithoutCancel, SIGTERM would cancel the running tasks instead of draining them.
+		return runs.Serve(context.WithoutCancel(serving), c, graph.Service{
+			Build:       func(context.Context, string) (graph.Graph, error) { return night, nil },
+			OnEnd:       func(e graph.Ended) { system.Root.Send(host, e) },
+			WaitContext: serving,
+		})
+	})
+	if err != nil && drain.Err() == nil { // after SIGTERM, a standby's error is no failure
+		log.Fatal(err)
+	}
 }

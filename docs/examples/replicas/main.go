@@ -31,7 +31,7 @@ func main() {
 		// Only one replica is in here at a time. Return once ctx is done and the jobs have ended.
 		return serve(ctx, c)
 	})
-	if err != nil && drain.Err() == nil {
+	if err != nil && drain.Err() == nil { // after SIGTERM, a standby's error is no failure
 		log.Fatal(err)
 	}
 }
