@@ -52,6 +52,30 @@ func manyLocks(prefix any, n int) (locks []client.Claim) {
 // fullQuotas each leave room for two sessions with two locks.
 var fullQuotas = map[string]actors.Quota{"sessions": {Sessions: 2}, "leases": {Leases: 4}}
 
+func TestBurstWithinTheQuotasLogsNothing(t *testing.T) {
+	withQuota(t, actors.Quota{}, func(t *testing.T, c *client.Client, _ *atomic.Int64) {
+		var log logtest.Buffer
+		job := client.Job{
+			Locks:  []client.Claim{client.Lock("pool", client.Limit(16))},
+			Logger: slog.New(slog.NewTextHandler(&log, nil)),
+		}
+		var wg sync.WaitGroup
+		for range 1000 {
+			wg.Go(func() {
+				_, err := c.Run(t.Context(), job, workFor(100*time.Millisecond))
+				wantError(t, err, nil)
+			})
+		}
+		time.Sleep(time.Second)
+		if c.Backlog() == 0 {
+			t.Error("the client holds back no job")
+		}
+		wg.Wait()
+		synctest.Wait()
+		wantEqual(t, "the log", log.String(), "")
+	})
+}
+
 func TestBurstWaitsForAQuota(t *testing.T) {
 	for name, quota := range map[string]actors.Quota{"sessions": {Sessions: 50}, "leases": {Leases: 100}} {
 		t.Run(name, func(t *testing.T) {

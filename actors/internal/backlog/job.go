@@ -302,7 +302,11 @@ func (j *Job) requeue(refusal error) bool {
 		return false
 	}
 	j.wasRefused = true
-	return isLogDue(&b.quotaLoggedAt)
+	if time.Since(b.quotaLoggedAt) < logInterval {
+		return false
+	}
+	b.quotaLoggedAt = time.Now()
+	return true
 }
 
 func (b *Backlog) endPause() {
