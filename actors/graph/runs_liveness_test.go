@@ -30,7 +30,7 @@ func (s *shop) wantList(q graph.Query, want string) {
 
 func (s *shop) wantWait(id, behind string, wantSilent bool) {
 	s.Helper()
-	if p := s.wantStatus(id, "").Progress; p.WaitsFor != behind || p.Silent != wantSilent || p.Abandoned {
+	if p := s.wantStatus(id, "").Progress; p.WaitsFor != behind || p.Silent != wantSilent {
 		s.Errorf("run %s has %+v, want it behind %q, and Silent %v", id, p, behind, wantSilent)
 	}
 }
@@ -135,7 +135,7 @@ func TestHeartbeatsAreFewAndBounded(t *testing.T) {
 	}
 }
 
-func TestOnlyARunThatCouldWriteCountsAsAbandoned(t *testing.T) {
+func TestRunWithoutHeartbeatKeepsItsLastRunningTask(t *testing.T) {
 	for _, maxOpen := range []int{0, 4} {
 		withShop(t, func(s *shop) {
 			s.db.pool = runs.NewPool(maxOpen, false)
@@ -148,8 +148,7 @@ func TestOnlyARunThatCouldWriteCountsAsAbandoned(t *testing.T) {
 			s.check(drain())
 			s.db.restore(lastHeartbeat)
 
-			want := map[int]string{0: "begun; a pending", 4: "begun; a working"}[maxOpen]
-			if p := s.wantStatus("1", want).Progress; !p.Silent || p.Abandoned != (maxOpen == 0) || time.Since(p.HeardAt) < 50*time.Minute {
+			if p := s.wantStatus("1", "begun; a working").Progress; !p.Silent || time.Since(p.HeardAt) < 50*time.Minute {
 				s.Errorf("got %+v", p)
 			}
 			s.wantWait("2", "1", false)
@@ -224,7 +223,7 @@ func TestOneWriterStoresAHeartbeatBeforeATransaction(t *testing.T) {
 		s.breakWork("1 b", sleep(time.Hour))
 		defer s.serve(graph.Service{}, s.task("a"), s.task("b", "a"))()
 		synctest.Sleep(30 * time.Minute)
-		if p := s.wantStatus("1", "begun; a done; b working").Progress; !p.Silent || p.Abandoned {
+		if p := s.wantStatus("1", "begun; a done; b working").Progress; !p.Silent {
 			s.Errorf("got %+v", p)
 		}
 	})
@@ -278,8 +277,8 @@ func TestReplacedRunAttemptStoresNoHeartbeat(t *testing.T) {
 			s.db.runs[[2]string{"g", "1"}] = row
 		})
 		synctest.Sleep(10 * time.Minute)
-		if info := s.wantStatus("1", "begun"); !info.Abandoned {
-			s.Errorf("got %+v, want it abandoned", info.Progress)
+		if info := s.wantStatus("1", "begun"); !info.Silent {
+			s.Errorf("got %+v, want it silent", info.Progress)
 		}
 	})
 }
@@ -355,12 +354,14 @@ func TestWhoWaitsForWhomAfterABackfillHasStopped(t *testing.T) {
 		s.wantWait("2", "", false) // not overdue, because the next leader has a minute to start it
 
 		s.db.restore(crashed)
-		if sum, err := s.runs.Summary(s.Context()); !sum.Silent || err != nil || !s.wantStatus("b", "begun").Abandoned {
+		if sum, err := s.runs.Summary(s.Context()); !sum.Silent || err != nil || !s.wantStatus("b", "begun; a working; b pending").Silent {
 			s.Errorf("got %+v, %v", sum, err)
 		}
+		s.wantWait("2", "b", false) // the owner of b may only be slow
 		defer s.serve(graph.Service{}, s.task("a"))()
 		synctest.Sleep(10 * time.Minute)
 		s.wantWait("b", "2", false)
+		s.wantStatus("b", "begun; a pending; b pending")
 	})
 }
 

@@ -17,11 +17,13 @@ const maxTasks = 2000
 const maxIDRunes = 16
 
 // A mark is what the page shows for a run or a task, and is also its CSS class. The mark is usually
-// just the state. The two marks below are shown instead of the state when they apply, because they
+// just the state. The marks below are shown instead of the state when they apply, because they
 // tell the reader more.
 const (
 	retrying = "retrying" // it has failed, and is being tried again
 	silent   = "silent"   // it has no recent heartbeat, or is overdue
+	stale    = "stale"    // the task was running at the last heartbeat of a silent run
+	canceled = "canceled" // the task will not start, because its run is canceled
 )
 
 // labels has the words for the states and marks whose own names would not be understood.
@@ -30,6 +32,7 @@ var labels = map[string]string{
 	string(graph.RunBegun):    "running",
 	string(graph.TaskWorking): "running",
 	silent:                    "no heartbeat, or overdue",
+	stale:                     "running at the last heartbeat",
 }
 
 // label returns the words for a state or a mark of a run or a task.
@@ -39,11 +42,20 @@ func label(mark any) string {
 }
 
 // byUrgency lists the states and marks of tasks, the most urgent first.
-var byUrgency = []graph.TaskState{graph.TaskFailed, retrying, graph.TaskWorking, graph.TaskBlocked, graph.TaskPending, graph.TaskDone}
+var byUrgency = []graph.TaskState{
+	graph.TaskFailed, stale, retrying, graph.TaskWorking, graph.TaskBlocked, graph.TaskPending, canceled, graph.TaskDone,
+}
 
-func markOfTask(t graph.TaskInfo) graph.TaskState {
-	if t.Failures > 0 && (t.State == graph.TaskWorking || t.State == graph.TaskPending) {
+func markOfTask(run graph.RunInfo, t graph.TaskInfo) graph.TaskState {
+	switch {
+	case t.State == graph.TaskWorking && run.Silent:
+		return stale
+	case t.State == graph.TaskPending && run.State == graph.RunCanceled:
+		return canceled
+	case t.Failures > 0 && (t.State == graph.TaskWorking || t.State == graph.TaskPending):
 		return retrying
+	case t.State == graph.TaskPending && t.BlockedBy != "":
+		return graph.TaskBlocked
 	}
 	return t.State
 }
@@ -67,10 +79,21 @@ func needsAttention(run graph.RunInfo) bool {
 	return isStopping || slices.Contains([]graph.State{graph.RunFailed, retrying, silent}, markOf(run))
 }
 
-// endOf shortens a long ID to its end, which is usually the part that differs between runs.
-func endOf(id string) string {
-	if runes := []rune(id); len(runes) > maxIDRunes {
-		return "…" + string(runes[len(runes)-maxIDRunes+1:])
+// Heading returns the heading of a column. It shortens a long ID to its end or its beginning, unless
+// another ID in the grid has that part too.
+func (g grid) Heading(id string) string {
+	runes := []rune(id)
+	if len(runes) <= maxIDRunes {
+		return id
+	}
+	isShared := func(has func(s, part string) bool, part string) bool {
+		return slices.ContainsFunc(g.Runs, func(run graph.RunInfo) bool { return run.ID != id && has(run.ID, part) })
+	}
+	if end := string(runes[len(runes)-maxIDRunes+1:]); !isShared(strings.HasSuffix, end) {
+		return "…" + end
+	}
+	if start := string(runes[:maxIDRunes-1]); !isShared(strings.HasPrefix, start) {
+		return start + "…"
 	}
 	return id
 }
@@ -83,7 +106,14 @@ func times(n int) string {
 }
 
 // countsOf returns a text such as "22 of 60 done, 1 failed", or "" if there are no runs.
-func countsOf(counts map[graph.State]int) string {
+// It adds up the given queues, and counts the pruned runs as done.
+func countsOf(pruned int, queues ...map[graph.State]int) string {
+	counts := map[graph.State]int{graph.RunDone: pruned}
+	for _, queue := range queues {
+		for state, n := range queue {
+			counts[state] += n
+		}
+	}
 	total, others := counts[graph.RunDone], []string{""}
 	for _, state := range states {
 		if n := counts[state]; n > 0 && state != graph.RunDone {
@@ -129,7 +159,7 @@ func gridOf(runs []graph.RunInfo) grid {
 				g.Rows = append(g.Rows, row{name, make([]graph.TaskState, len(runs))})
 			}
 			cell := &g.Rows[position].Cells[column]
-			if mark := markOfTask(t); *cell == "" || slices.Index(byUrgency, mark) < slices.Index(byUrgency, *cell) {
+			if mark := markOfTask(run, t); *cell == "" || slices.Index(byUrgency, mark) < slices.Index(byUrgency, *cell) {
 				*cell = mark
 			}
 		}
@@ -142,18 +172,27 @@ func gridOf(runs []graph.RunInfo) grid {
 
 // A section lists the tasks of a run that are in one state. More counts the tasks that it omits.
 type section struct {
-	State graph.TaskState
-	Tasks []graph.TaskInfo
-	Count int
-	More  int
+	State   graph.TaskState
+	Tasks   []graph.TaskInfo
+	Count   int
+	More    int
+	IsStale bool // the run has no recent heartbeat
 }
 
 func failuresOf(run graph.RunInfo) section { return sectionOf(run, 3, graph.TaskFailed, retrying) }
 
+// currentOf returns the tasks at which a run stands.
+func currentOf(run graph.RunInfo) section {
+	if s := sectionOf(run, 3, graph.TaskFailed, retrying, stale); s.Count > 0 {
+		return s
+	}
+	return sectionOf(run, 3, graph.TaskWorking)
+}
+
 func sectionOf(run graph.RunInfo, limit int, marks ...graph.TaskState) section {
-	s := section{State: marks[0]}
+	s := section{State: marks[0], IsStale: run.Silent}
 	for _, t := range run.Tasks {
-		if slices.Contains(marks, markOfTask(t)) {
+		if slices.Contains(marks, markOfTask(run, t)) {
 			s.Count++
 			if s.Count <= limit {
 				s.Tasks = append(s.Tasks, t)

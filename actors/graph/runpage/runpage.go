@@ -7,7 +7,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
-	_ "embed" // for the template and its style
+	_ "embed" // for the template, its style and its script
 	"encoding/base64"
 	"errors"
 	"html/template"
@@ -28,8 +28,6 @@ const (
 	fullTimeout   = 3 * time.Second
 	readTimeout   = 4500 * time.Millisecond
 	answerTimeout = 4800 * time.Millisecond
-
-	refreshSeconds = "30"
 )
 
 var (
@@ -37,31 +35,39 @@ var (
 	pageText string
 	//go:embed page.css
 	style string
+	//go:embed page.js
+	script string
 
 	page = template.Must(template.New("").Funcs(template.FuncMap{
 		"states":         func() []graph.State { return states },
 		"now":            time.Now,
 		"style":          func() template.CSS { return template.CSS(style) },
+		"script":         func() template.JS { return template.JS(script) },
 		"when":           func(t time.Time) string { return t.Local().Format("2006-01-02 15:04:05 MST") },
 		"took":           func(d time.Duration) time.Duration { return d.Round(time.Millisecond) },
 		"age":            func(t time.Time) time.Duration { return max(time.Since(t), 0).Round(time.Second) },
 		"times":          times,
 		"label":          label,
 		"hasOneWriter":   func() bool { return false }, // New replaces it
-		"short":          endOf,
 		"mark":           markOf,
 		"counts":         countsOf,
 		"sections":       sectionsOf,
 		"failures":       failuresOf,
+		"current":        currentOf,
 		"needsAttention": needsAttention,
 	}).Parse(pageText))
 
-	styleHash = sha256.Sum256([]byte(style))
-	policy    = "default-src 'none'; frame-ancestors 'self'; style-src 'sha256-" +
-		base64.StdEncoding.EncodeToString(styleHash[:]) + "'"
+	policy = "default-src 'none'; frame-ancestors 'self'; connect-src 'self'; " +
+		"style-src " + hashSource(style) + "; script-src " + hashSource(script)
 
 	states = []graph.State{graph.RunFailed, graph.RunBegun, graph.RunWanted, graph.RunDone, graph.RunCanceled}
 )
+
+// hashSource returns the source with which a content security policy allows an inline text.
+func hashSource(text string) string {
+	hash := sha256.Sum256([]byte(text))
+	return "'sha256-" + base64.StdEncoding.EncodeToString(hash[:]) + "'"
+}
 
 // New returns a handler for the page. It only reads the database, so a standby can serve it too. It
 // works under any path, and has no authentication: mount it behind your own. It shows times in the
@@ -94,7 +100,6 @@ func New(runs *graph.Runs) http.Handler {
 		w.Header().Set("Content-Type", "text/html; charset=utf-8")
 		w.Header().Set("Content-Security-Policy", policy)
 		w.Header().Set("Cache-Control", "no-store")
-		w.Header().Set("Refresh", refreshSeconds)
 		w.WriteHeader(status)
 		_, _ = body.WriteTo(w) // it fails only if the browser has disconnected
 	})

@@ -27,6 +27,7 @@ type view struct {
 	Query        graph.Query
 	Grid         grid
 	Newer, Older string // the IDs for the links to the adjacent pages, or empty if there is no such page
+	IsRestarted  bool   // the requested page of older runs is empty, so Grid has the first page
 
 	Alerts     []graph.RunInfo
 	MoreAlerts bool
@@ -75,8 +76,9 @@ func (v *view) readRun(ctx context.Context, runs *graph.Runs, id string) error {
 
 func (v *view) readGrid(ctx context.Context, runs *graph.Runs) error {
 	shown, err := runs.List(ctx, v.Query)
-	if err == nil && v.Query.After != "" && len(shown) <= gridRuns {
-		v.Query.After = "" // too few newer runs remain, so show the first page
+	v.IsRestarted = v.IsRestarted || err == nil && v.Query.Before != "" && len(shown) == 0
+	if v.Query.Before != "" && v.IsRestarted || err == nil && v.Query.After != "" && len(shown) <= gridRuns {
+		v.Query.Before, v.Query.After = "", "" // too few runs remain, so show the first page
 		shown, err = runs.List(ctx, v.Query)
 	}
 	if err != nil {
@@ -91,18 +93,63 @@ func (v *view) readGrid(ctx context.Context, runs *graph.Runs) error {
 	if v.Query.After+v.Query.Before != "" && len(shown) > 0 {
 		v.Newer = shown[0].ID
 	}
+	lost, err := v.readLost(ctx, runs, shown)
+	if err != nil {
+		return err
+	}
+	if v.Query.State == graph.RunDone {
+		shown = slices.DeleteFunc(shown, func(run graph.RunInfo) bool { return run.LostRecords })
+	} else if v.Query.State == graph.RunFailed && v.Newer == "" {
+		shown = append(shown, lost...)
+	}
 	v.Grid = gridOf(shown)
 	if v.Query.State == graph.RunFailed {
 		v.Alerts = shown
+		v.countAsFailed(lost)
 		return nil
 	}
 
 	// A failed run can be too old for the grid, and yet block all the runs in it.
 	failed, err := runs.List(ctx, graph.Query{State: graph.RunFailed, Limit: alertRuns + 1, OmitTasks: v.Query.OmitTasks})
 	v.Alerts = nil
-	v.alert(slices.Concat(v.Summary.Current, failed, shown)...)
+	v.alert(slices.Concat(v.Summary.Current, failed, shown, lost)...)
 	v.Alerts, v.MoreAlerts = v.Alerts[:min(len(v.Alerts), alertRuns)], len(v.Alerts) > alertRuns
+	for i, run := range v.Alerts {
+		if err == nil && run.Tasks == nil && !v.Query.OmitTasks {
+			v.Alerts[i], err = runs.Status(ctx, run.ID) // the run is not in the grid
+		}
+	}
+	if err == nil {
+		v.countAsFailed(lost)
+	}
 	return err
+}
+
+// readLost returns the runs that are stored as done but have lost records. Checking every run would
+// take too long, so it checks only the latest finished runs and the runs in shown.
+func (v *view) readLost(ctx context.Context, runs *graph.Runs, shown []graph.RunInfo) (lost []graph.RunInfo, _ error) {
+	if v.Query.OmitTasks {
+		return nil, nil
+	}
+	done, err := runs.List(ctx, graph.Query{State: graph.RunDone, Limit: gridRuns})
+	for _, run := range slices.Concat(done, shown) {
+		if run.LostRecords && !slices.ContainsFunc(lost, func(other graph.RunInfo) bool { return other.ID == run.ID }) {
+			lost = append(lost, run)
+		}
+	}
+	return lost, err
+}
+
+// countAsFailed corrects the summary, which counts the runs in lost as done.
+func (v *view) countAsFailed(lost []graph.RunInfo) {
+	for _, run := range lost {
+		counts := v.Summary.Submitted
+		if run.Backfill {
+			counts = v.Summary.Backfills
+		}
+		counts[graph.RunDone]--
+		counts[graph.RunFailed]++
+	}
 }
 
 // alert adds an alert for each of runs that needs attention. A run can be passed more than once,

@@ -27,7 +27,7 @@ func (l *pooledLedger) Pool() *runs.Pool            { return l.pool }
 func textOf(rs *graph.Runs, target string) string {
 	w := httptest.NewRecorder()
 	runpage.New(rs).ServeHTTP(w, httptest.NewRequest("GET", target, nil))
-	text := regexp.MustCompile(`(?s)<(style|script)>.*?</(style|script)>|<[^>]*>`).ReplaceAllString(w.Body.String(), "")
+	text := regexp.MustCompile(`(?s)<(style|script)[^>]*>.*?</(style|script)>|<[^>]*>`).ReplaceAllString(w.Body.String(), "")
 	return strings.Join(strings.Fields(html.UnescapeString(text)), " ")
 }
 
@@ -35,7 +35,7 @@ func TestPageExplainsEachSituation(t *testing.T) {
 	now := time.Now()
 	longAgo := now.Add(-time.Hour)
 	start := func(row *runs.Row, at time.Time) {
-		_ = row.Start(runs.Owner{Token: row.Token + 1, HeartbeatMayLag: true, IsCompatible: true}, at)
+		_ = row.Start(runs.Owner{Token: row.Token + 1, IsCompatible: true}, at)
 	}
 	fail := func(row *runs.Row, retryAt time.Time) {
 		start(row, now)
