@@ -3,6 +3,7 @@
 package browser
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"log/slog"
@@ -58,20 +59,26 @@ func serveRuns(t *testing.T, ids []string, failing string, parts []string, more 
 }
 
 // servePage serves the page without its periodic refresh, which would interrupt a slow audit.
-func servePage(t *testing.T, runs *graph.Runs) string {
-	page := runpage.New(runs)
+func servePage(t *testing.T, runs *graph.Runs) string { return serveRefreshing(t, runs, "3600") }
+
+func serveRefreshing(t *testing.T, runs *graph.Runs, seconds string) string {
 	mux := http.NewServeMux()
-	mux.HandleFunc("/ops/runs", func(w http.ResponseWriter, r *http.Request) {
-		response := httptest.NewRecorder()
-		page.ServeHTTP(response, r)
-		maps.Copy(w.Header(), response.Header())
-		w.Header().Del("Refresh")
-		w.WriteHeader(response.Code)
-		_, _ = response.Body.WriteTo(w)
-	})
+	mux.Handle("/ops/runs", pageHandler(runs, seconds))
 	server := httptest.NewServer(mux)
 	t.Cleanup(server.Close)
 	return server.URL + "/ops/runs"
+}
+
+// pageHandler serves the page with another interval between its refreshes.
+func pageHandler(runs *graph.Runs, seconds string) http.HandlerFunc {
+	page := runpage.New(runs)
+	return func(w http.ResponseWriter, r *http.Request) {
+		response := httptest.NewRecorder()
+		page.ServeHTTP(response, r)
+		maps.Copy(w.Header(), response.Header())
+		w.WriteHeader(response.Code)
+		_, _ = w.Write(bytes.Replace(response.Body.Bytes(), []byte(`data-refresh="30"`), []byte(`data-refresh="`+seconds+`"`), 1))
+	}
 }
 
 func TestRunsPageLeadsToTheReason(t *testing.T) {
@@ -83,7 +90,7 @@ func TestRunsPageLeadsToTheReason(t *testing.T) {
 	p := openConsole(t, serveRuns(t, days, "2027-01-06", []string{"berlin", "paris"}), "")
 	p.wantText(".alert", "2027-01-06: a task has failed", "orders/paris", "timed out", "retry is due", "Later runs wait")
 	p.wantCount("th a", 31)
-	p.wantCount("script", 0)
+	p.wantCount("script", 1)
 	const want = "queued failed done,  failed done,  done done,  blocked done"
 	if got := p.eval(`[...document.querySelectorAll("tr")].slice(1).map((r) => [...r.cells].slice(1, 4).map((c) => c.title).join(" ")).join(", ")`); got != want {
 		t.Errorf("the grid begins with %q, want %q", got, want)
