@@ -119,12 +119,17 @@ func TestIdleTransactionUsesUpAnAttempt(t *testing.T) {
 	}{
 		{postgres, "idle_in_transaction_session_timeout", "&%s=1000"},
 		{postgresPQ, "idle_in_transaction_session_timeout", "&%s=1000"},
+		{postgres, "transaction_timeout", "&%s=1000"},
+		{postgresPQ, "transaction_timeout", "&%s=1000"},
 		{mariadb, "idle_transaction_timeout", "?%s=1"},
 		{mysql, "wait_timeout", "?%s=1"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
 			h := newHarness(t, test.backend)
+			if test.setting == "transaction_timeout" && h.query("SELECT count(*) FROM pg_settings WHERE name = 'transaction_timeout'") == "0" {
+				t.Skip("transaction_timeout needs PostgreSQL 17")
+			}
 			h.ledger()
 			h.dsn = func(addr string) string { return test.dsn(addr) + fmt.Sprintf(test.suffix, test.setting) }
 			l := sqlfence.NewLedger(h.connect(h.location).db, h.dialect)
