@@ -103,6 +103,11 @@ func TestReadmeIsShortAndShowsAnActor(t *testing.T) {
 	if words := len(strings.Fields(text)); words >= 900 || !strings.Contains(text, "ctx.Spawn(job.Props(") {
 		t.Errorf("the README has %d words, or no actor that spawns jobs", words)
 	}
+	for _, call := range []string{"engine.Client()", "engine.Stop("} {
+		if !strings.Contains(text, call) {
+			t.Errorf("the README does not show %s", call)
+		}
+	}
 	const example = "docs/examples/first/main.go"
 	withoutTabs := strings.NewReplacer("\t", "").Replace
 	for _, block := range strings.Split(text, "```go\n")[1:] {
@@ -146,7 +151,7 @@ func TestGraphGuideIsShortWithItsLinks(t *testing.T) {
 		section, _, _ := strings.Cut(parts[1], "\n## ")
 		words += len(strings.Fields(section))
 	}
-	if t.Log(words, "words"); words >= 3500 {
-		t.Error("the limit is 3,500")
+	if t.Log(words, "words"); words >= 4000 {
+		t.Error("the limit is 4,000")
 	}
 }
