@@ -109,7 +109,17 @@ func checkDays(ctx context.Context, runs *graph.Runs) error {
 		errs = append(errs, fmt.Errorf("%s; the service's log has the error of its last failure", describe(info)))
 	}
 
+	// A day that has lost records, as in a restore, is still stored as done. Finding it takes a read
+	// of its records, so only the latest days are checked.
+	done, err := runs.List(ctx, graph.Query{State: graph.RunDone, Limit: 31})
+	errs = append(errs, err)
 	yesterday := time.Now().In(zone).AddDate(0, 0, -1).Format(time.DateOnly)
+	for _, info := range done {
+		if info.LostRecords && info.ID != yesterday { // yesterday is reported below
+			errs = append(errs, errors.New(describe(info)))
+		}
+	}
+
 	info, err := runs.Status(ctx, yesterday)
 	switch {
 	case errors.Is(err, graph.ErrUnknownRun):
@@ -143,6 +153,13 @@ func describe(info graph.RunInfo) string {
 	}
 	if info.Reason != "" {
 		text += " (" + info.Reason + ")"
+	}
+	switch {
+	case info.Silent && info.DueAt.IsZero():
+		since := info.HeardAt.In(zone).Format("2006-01-02 15:04:05 MST")
+		return info.ID + " has had no heartbeat since " + since + "; check that the service is alive"
+	case info.Silent:
+		return text + " and is overdue; check that the service is alive"
 	}
 	return text
 }

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/leasekeeper/lkactor/actors/graph"
 )
 
 // want runs a command, and checks whether it succeeds and what it prints.
@@ -90,4 +92,23 @@ func TestBadInputSaysHowToFixIt(t *testing.T) {
 	d.want(false, "only one", "-check", "cancel", d.day(0))
 	d.dir = t.TempDir()
 	d.want(false, "set DATABASE_URL", "check")
+}
+
+func TestCheckNamesAnEarlierDayThatHasLostRecords(t *testing.T) {
+	t.Parallel()
+	d, db := loaded(t)
+	must(db.Exec("DELETE FROM lkactor_ledger WHERE value = $1", d.day(0)))
+	d.want(false, d.day(0)+" has failed (it had succeeded", "check")
+}
+
+func TestDescribeDoesNotCallASilentRunRunning(t *testing.T) {
+	at := time.Date(2027, 1, 6, 3, 0, 0, 0, time.UTC)
+	for want, info := range map[string]graph.RunInfo{
+		"no heartbeat since 2027-01-06 04:00:00 CET": {State: graph.RunBegun, Silent: true, HeardAt: at},
+		"is overdue": {State: graph.RunWanted, Silent: true, DueAt: at},
+	} {
+		if got := describe(info); !strings.Contains(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
 }
