@@ -9,7 +9,7 @@ func TestStoredKeysAreStable(t *testing.T) {
 	const stored = `{"run":"r","tasks":{"a":"t"},"holdsUp":true,"offer":"o","accepted":"p",` +
 		`"before":{"state":"done","home":1,"begunAt":` + at + `,"endedAt":` + at + `},` +
 		`"progress":{"failures":1,"crashes":2,"lastReason":"l","wantedAt":` + at + `,` +
-		`"report":{"heardAt":` + at + `,"mayBeMute":true,"working":{"a":{"since":` + at + `,"attempt":3}},` +
+		`"report":{"heardAt":` + at + `,"working":{"a":{"since":` + at + `,"attempt":3}},` +
 		`"repeated":["b"],"failed":{"c":{"reason":"f","count":4}},"worked":5}}}`
 	var reasons Reasons
 	if err := Decode([]byte(stored), &reasons); err != nil || string(Encode(reasons)) != stored {
