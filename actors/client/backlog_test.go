@@ -176,7 +176,7 @@ func TestClientsOfAnEngineShareTheirBacklogAndTheirLog(t *testing.T) {
 		await(nil)
 		wantEqual(t, "backlog", holder.Backlog(), 0)
 
-		wantEqual(t, "lines about the backlog", strings.Count(log.String(), "wait in this process"), 1)
+		wantEqual(t, "lines about the backlog", strings.Count(log.String(), "wait in this process"), 0)
 		wantAtMost(t, "lines", strings.Count(log.String(), "\n"), 100)
 	})
 }
