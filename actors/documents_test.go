@@ -33,13 +33,16 @@ func anchors(t *testing.T, document string) []string {
 	return names
 }
 
-func TestDocumentLinksResolve(t *testing.T) {
-	documents := slices.Concat(
+func documents(t *testing.T) []string {
+	return slices.Concat(
 		[]string{"README.md", "actors/client/python/README.md"},
 		filesIn(t, "docs", ".md"),
 		filesIn(t, ".github", ".md"),
 	)
-	for _, document := range documents {
+}
+
+func TestDocumentLinksResolve(t *testing.T) {
+	for _, document := range documents(t) {
 		for _, link := range relativeLink.FindAllStringSubmatch(prose(t, document), -1) {
 			file := document
 			if link[1] != "" {
@@ -98,10 +101,10 @@ func TestSourcesNameExistingDocuments(t *testing.T) {
 	}
 }
 
-func TestReadmeIsShortAndShowsAnActor(t *testing.T) {
+func TestReadmeShowsAnActor(t *testing.T) {
 	text := read(t, "README.md")
-	if words := len(strings.Fields(text)); words >= 900 || !strings.Contains(text, "ctx.Spawn(job.Props(") {
-		t.Errorf("the README has %d words, or no actor that spawns jobs", words)
+	if !strings.Contains(text, "ctx.Spawn(job.Props(") {
+		t.Error("the README shows no actor that spawns jobs")
 	}
 	for _, call := range []string{"engine.Client()", "engine.Stop("} {
 		if !strings.Contains(text, call) {
@@ -138,20 +141,56 @@ func TestRecipesRequireTheVariablesOfTheirLease(t *testing.T) {
 	}
 }
 
-// A new service needs the README, the guide, and the sections to which the guide links.
-func TestGraphGuideIsShortWithItsLinks(t *testing.T) {
-	guide := read(t, "docs/guides/graphs.md")
-	words := len(strings.Fields(read(t, "README.md") + guide))
-	for _, link := range regexp.MustCompile(`\]\(([^)#]+\.md)#?([^)]*)\)`).FindAllStringSubmatch(guide, -1) {
-		heading := regexp.MustCompile(`(?im)^## ` + strings.ReplaceAll(link[2], "-", " ") + `$`)
-		parts := heading.Split(read(t, path.Join("docs/guides", link[1])), 2)
-		if len(parts) != 2 {
-			t.Fatalf("the link %s names no section", link[0])
+// pageTargets has the intended length of each page, in words. There is no limit on the total, which
+// would make each writer squeeze whichever page is open. See "Write the manual" in CONTRIBUTING.md.
+var pageTargets = map[string]int{
+	"README.md":                       850,
+	"actors/client/python/README.md":  200,
+	".github/CONTRIBUTING.md":         1400,
+	".github/SECURITY.md":             750,
+	"docs/CHANGELOG.md":               300, // without its upgrade steps
+	"docs/start/concepts.md":          1250,
+	"docs/start/tutorial.md":          800,
+	"docs/guides/backup.md":           1300,
+	"docs/guides/benchmarks.md":       750,
+	"docs/guides/cluster.md":          1400,
+	"docs/guides/embedded-cluster.md": 400,
+	"docs/guides/embedding.md":        600,
+	"docs/guides/fencing.md":          1500,
+	"docs/guides/go.md":               1000,
+	"docs/guides/graphs.md":           1900,
+	"docs/guides/history.md":          1050,
+	"docs/guides/job-actors.md":       1000,
+	"docs/guides/kubernetes.md":       1200,
+	"docs/guides/monitoring.md":       1600,
+	"docs/guides/publishing.md":       850,
+	"docs/guides/python.md":           1400,
+	"docs/guides/replay.md":           950,
+	"docs/guides/replicas.md":         500,
+	"docs/guides/shell.md":            1200,
+	"docs/guides/skipping.md":         800,
+	"docs/guides/troubleshooting.md":  1200,
+	"docs/guides/users.md":            600,
+	"docs/guides/waiting.md":          1200,
+	"docs/reference/graph.md":         900,
+	"docs/reference/ledger.md":        400,
+	"docs/reference/limits.md":        950,
+	"docs/reference/outcomes.md":      850,
+	"docs/reference/protocol.md":      3200,
+	"docs/reference/python.md":        1000,
+	"docs/reference/rules.md":         6800,
+	"docs/reference/run.md":           1000,
+	"docs/reference/runs.md":          900,
+	"docs/internals/architecture.md":  1800,
+	"docs/internals/performance.md":   2000,
+}
+
+func TestPagesStayNearTheirTargets(t *testing.T) {
+	for _, page := range documents(t) {
+		text, _, _ := strings.Cut(read(t, page), "\n## Upgrading\n")
+		words, limit := len(strings.Fields(text)), pageTargets[page]*11/10
+		if words >= limit {
+			t.Errorf("%s has %d words, but must stay below %d; move a whole fact elsewhere", page, words, limit)
 		}
-		section, _, _ := strings.Cut(parts[1], "\n## ")
-		words += len(strings.Fields(section))
-	}
-	if t.Log(words, "words"); words >= 4000 {
-		t.Error("the limit is 4,000")
 	}
 }

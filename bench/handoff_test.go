@@ -49,8 +49,14 @@ var handoffs = []struct {
 	}},
 }
 
-// BenchmarkHandoff shows why the lock actors take turns. An op renews the lease of one of 512
-// locks. The renewals are independent, which is the best case for working in parallel.
+// BenchmarkHandoff shows why only one lock actor works at a time. An op renews the lease of one of
+// 512 locks. The renewals are independent, which is the best case for working in parallel. These
+// are the medians of five runs on two cores:
+//
+//	   61 ns  a function call, without actors
+//	  160 ns  a switch to the lock's goroutine and back, as in lkactor
+//	  440 ns  a channel for each lock, with all locks working in parallel
+//	2,600 ns  Proto.Actor's default mailboxes, likewise
 func BenchmarkHandoff(b *testing.B) {
 	const locks = 512
 	for _, handoff := range handoffs {

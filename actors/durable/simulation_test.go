@@ -35,6 +35,14 @@ const (
 // TestSimulation runs members, engines and clients under random faults of the network, the disks
 // and the machines, while an operator changes the members.
 //
+// It checks that leases never overlap and tokens rise, that no read is stale, and that no crash loses
+// a vote or an acknowledged write. No request may be applied twice, or after the response NOT_LOGGED.
+// After each round of faults, the cluster must recover, and the members' states and histories must
+// agree. To try fresh seeds, pass -seed 0 -seeds 100.
+//
+// It trusts etcd's library to sync the log. It does not corrupt files, restore old copies or mix
+// versions; other tests do. It misses some narrow races, so it does not replace the unit tests.
+//
 // The seed decides the settings and the mix of faults. It does not replay a run exactly, because
 // goroutines and Raft's timeouts are not seeded, so a failure prints a trace.
 func TestSimulation(t *testing.T) {

@@ -41,6 +41,12 @@ const (
 )
 
 // Options are the arguments of an acquire (N5). A zero field means "not given".
+//
+// To add an option, search for MinHold and min_hold, which appear in every place that needs a change.
+// Its zero value must mean the old behavior, because older clients and stored logs contain that.
+// Options must stay comparable, so that a retry is recognized; in the Go client, Claim.describe
+// decides whether two claims are equal. Decide what the option means for a set (N15), and reject it
+// until a new cluster version is enabled, because older members would ignore it.
 type Options struct {
 	Mode     Mode
 	NoWait   bool

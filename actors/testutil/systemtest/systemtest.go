@@ -1,5 +1,9 @@
 // Package systemtest supports lkactor's own tests by giving them an actor system. The package is
 // plumbing, with no compatibility promise.
+//
+// In a bubble, a test that touches an actor's state and then sleeps must send the actor a message in
+// between. Otherwise the race detector sometimes reports a race, because synctest.Wait does not order
+// the access before what a timer starts.
 package systemtest
 
 import (

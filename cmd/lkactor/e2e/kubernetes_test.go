@@ -29,6 +29,10 @@ func scriptWith(t *testing.T, blocks []shellBlock, text string) string {
 }
 
 // TestKubernetes follows docs/guides/kubernetes.md on a real control plane. It needs root.
+//
+// No real pod runs, because the test stands in for the kubelet and DNS. It does not cover zones, the
+// cron schedule, storage drivers, retaining or copying a volume, CoreDNS, kube-proxy, the probes'
+// thresholds, seccomp, port forwarding, or pushing and pulling images.
 func TestKubernetes(t *testing.T) {
 	if os.Getenv(inNamespace) == "" {
 		t.Parallel()

@@ -73,6 +73,8 @@ func corruptions(data []byte, stride int) iter.Seq2[string, []byte] {
 // byte is covered.
 var bitStride = 13
 
+// This flips bits of a data directory, zeroes each sector, and truncates and deletes each file. The
+// store must either refuse the directory or lose nothing.
 func TestCorruptionIsRefusedOrSurvived(t *testing.T) {
 	for name, create := range histories {
 		t.Run(name, func(t *testing.T) {
