@@ -14,6 +14,33 @@ import (
 
 // An Outcome says how a job has ended. Its error is nil exactly if it is Succeeded or Skipped.
 // Later releases may add outcomes.
+//
+// The errors of the other outcomes match the following:
+//
+//	Failed       the work's error
+//	Panicked     *job.PanicError
+//	Canceled     the work's error, context.Canceled, ErrClosed, or for a wait ErrStopped
+//	Revoked      ErrRevoked
+//	LeaseLost    ErrLeaseLost, and also the work's error if it has failed
+//	Deadlocked   ErrDeadlock, but not ErrLocked
+//	Interrupted  ErrNotRecorded
+//	NotRecorded  ErrNotRecorded
+//	Replaced     ErrReplaced
+//	Busy         ErrLocked, or for a quota ErrLimitExceeded
+//	TimedOut     ErrLocked and context.DeadlineExceeded
+//	Unavailable  context.DeadlineExceeded, and for a quota ErrLimitExceeded
+//	Drained      the error and cause of WaitContext
+//	Rejected     ErrInvalidArgument, ErrPermissionDenied, ErrLimitExceeded or ErrAlreadyHeld
+//
+// A queued job whose time runs out is Unavailable instead of TimedOut if it has had no response for
+// its TTL, but at least 3 s and at most a minute. So are the jobs behind it in [Client.Backlog].
+//
+// Do not rely on ErrRevoked after an operator has ended a whole session by force, because that can
+// look like an expiry. Running work then fails with ErrLeaseLost.
+//
+// A job reports its outcome to the history when it closes its session. The text of its error is
+// never sent, because it can contain secrets. A session from [Client.NewSession] reports nothing,
+// and neither can a job that has crashed, never reached the service, or lost its session.
 type Outcome string
 
 // The outcomes of a job. Those from Replaced on are the ends of a wait.

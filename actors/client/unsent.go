@@ -12,6 +12,9 @@ import (
 
 // A job that gives up in the backlog has no session, so the service would never hear of it. The
 // client therefore opens and closes one session for all such jobs of one name that end together.
+// Its label "lkactor.unsent" has their number. The session names no locks, so a user whose roles
+// cover only some locks does not see it, and "lkactor explain --problems --lock" cannot rule out
+// that those jobs wanted the lock.
 
 const (
 	maxUnsentReports    = 8 // in progress; further jobs wait, and so share their reports

@@ -12,8 +12,8 @@ import (
 )
 
 // TestEndings stops a job in every way at every moment of its life, and checks the promises in
-// docs/reference/outcomes.md. This file lists the cases, endings_trial_test.go runs one, and
-// endings_promises_test.go judges it.
+// the comment of client.Client.Run. This file lists the cases, endings_trial_test.go runs one,
+// and endings_promises_test.go judges it.
 
 // endingStride is the distance between the cases that run. The integration tag sets it to 1.
 var endingStride = 11

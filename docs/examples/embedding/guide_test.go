@@ -33,14 +33,11 @@ func TestGuideShowsTheCode(t *testing.T) {
 		examples.WriteString(indentation.ReplaceAllString(read(t, name), ""))
 	}
 	documents := []string{
-		"start/concepts.md", "guides/graphs.md", "guides/job-actors.md", "guides/go.md",
+		"start/concepts.md", "guides/graphs.md", "guides/job-actors.md",
 		"guides/embedding.md", "guides/replicas.md", "guides/embedded-cluster.md",
 	}
 	for _, document := range documents {
 		for _, block := range goBlock.FindAllStringSubmatch(read(t, "../../"+document), -1) {
-			if document == "guides/go.md" && !strings.Contains(block[1], "job.Task") {
-				continue // only its example for actors is an excerpt
-			}
 			if !strings.Contains(examples.String(), indentation.ReplaceAllString(block[1], "")) {
 				t.Errorf("no example has this code of %s:\n%s", document, block[1])
 			}

@@ -97,7 +97,15 @@ class Lease:
         raise TypeError("a lease cannot be pickled; pass (lease.scope, lease.token), which fenced accepts")
 
     def check(self) -> None:
-        """Raise LeaseLostError if the work must stop. This makes no network call."""
+        """Raise LeaseLostError if the work must stop. This makes no network call.
+
+        A lease is lost when no keepalive has succeeded for 90% of the TTL, or when it is revoked.
+        The client learns of a revocation from its next keepalive, usually within 5 s. For a sleep
+        that ends at a loss, use lost.wait(seconds).
+
+        Except on Linux and macOS, the clock may stand still while the machine is suspended, so the
+        client may notice a loss only at its first keepalive after waking.
+        """
         loss = self._loss()
         if loss:
             raise self._error(loss)
@@ -116,6 +124,9 @@ class Lease:
 
         Client.lock holds its lock until the block ends, so its lease raises RuntimeError. So does
         a lease with once.
+
+        Release a lock with min_hold only after your last acquire, or a deadlock would make you wait
+        for your own minimum hold.
         """
         if self._release is None:
             raise RuntimeError(

@@ -88,6 +88,7 @@ class Ledger:
 
         Return whether this call has committed the work. The tokens are checked and recorded in
         either case. A second call is skipped, so for several transactions, give each its own value.
+        leases is a Lease, a (scope, token) pair, or a list of those. work must be a plain function.
 
         This raises WrongScopeError if the work was recorded under other locks. Another slot of a
         pool is the same lock.

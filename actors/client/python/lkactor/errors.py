@@ -63,7 +63,8 @@ class Error(Exception):
     """The base class. Raised directly for invalid arguments, quotas and canceled requests.
 
     started becomes true when the error leaves a block whose work has begun, even if it comes from an
-    inner block that never began.
+    inner block that never began. The same holds for a Client.session in which any block has begun,
+    and for the errors in an ExceptionGroup.
     """
 
     started: bool = False
