@@ -1602,7 +1602,8 @@ func (x *ReadResponse) GetValue() string {
 type GetLockRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Lock  string                 `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`
-	// Also return the timeline.
+	// Also return the lock's latest leases and waits that have ended. Each lock has its own bounded
+	// buffer of those, which is dropped with its record (E4).
 	Timeline      bool `protobuf:"varint,2,opt,name=timeline,proto3" json:"timeline,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

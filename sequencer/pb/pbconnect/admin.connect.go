@@ -66,12 +66,17 @@ const (
 // AdminServiceClient is a client for the lkactor.v1.AdminService service.
 type AdminServiceClient interface {
 	// Revoke prevents a lease from being extended. It succeeds if the lease has already ended (N9).
+	// The holder sees "revoked" in its next response, and keeps the lock until it releases it or the
+	// lease expires. With force, the lease ends now and is missing from that response. The job then
+	// overlaps with its successor until its next keepalive, so only fencing protects the data.
 	Revoke(context.Context, *pb.RevokeRequest) (*pb.RevokeResponse, error)
-	// RevokeSession cancels a session's queued request and revokes all its leases (N9).
+	// RevokeSession cancels a session's queued request and revokes all its leases (N9). With
+	// force, the session ends now, and its client gets REASON_SESSION_NOT_FOUND.
 	RevokeSession(context.Context, *pb.RevokeSessionRequest) (*pb.RevokeSessionResponse, error)
 	// Resize stores or removes the size of a pool, which is a lock that jobs use as a semaphore. The
 	// size replaces the limit on holders that those jobs ask for. Do not retry it after an unknown
-	// outcome: a late copy could undo a later change (N16).
+	// outcome: a late copy could undo a later change (N16). Check the size with GetLock instead, and
+	// again later, because the lost request may still arrive.
 	Resize(context.Context, *pb.ResizeRequest) (*pb.ResizeResponse, error)
 	// Backup streams the leader's state in the format that "lkactor restore" reads. The backup is
 	// complete only if the stream ends without an error.
@@ -281,12 +286,17 @@ func (c *adminServiceClient) TransferLeader(ctx context.Context, req *pb.Transfe
 // AdminServiceHandler is an implementation of the lkactor.v1.AdminService service.
 type AdminServiceHandler interface {
 	// Revoke prevents a lease from being extended. It succeeds if the lease has already ended (N9).
+	// The holder sees "revoked" in its next response, and keeps the lock until it releases it or the
+	// lease expires. With force, the lease ends now and is missing from that response. The job then
+	// overlaps with its successor until its next keepalive, so only fencing protects the data.
 	Revoke(context.Context, *pb.RevokeRequest) (*pb.RevokeResponse, error)
-	// RevokeSession cancels a session's queued request and revokes all its leases (N9).
+	// RevokeSession cancels a session's queued request and revokes all its leases (N9). With
+	// force, the session ends now, and its client gets REASON_SESSION_NOT_FOUND.
 	RevokeSession(context.Context, *pb.RevokeSessionRequest) (*pb.RevokeSessionResponse, error)
 	// Resize stores or removes the size of a pool, which is a lock that jobs use as a semaphore. The
 	// size replaces the limit on holders that those jobs ask for. Do not retry it after an unknown
-	// outcome: a late copy could undo a later change (N16).
+	// outcome: a late copy could undo a later change (N16). Check the size with GetLock instead, and
+	// again later, because the lost request may still arrive.
 	Resize(context.Context, *pb.ResizeRequest) (*pb.ResizeResponse, error)
 	// Backup streams the leader's state in the format that "lkactor restore" reads. The backup is
 	// complete only if the stream ends without an error.

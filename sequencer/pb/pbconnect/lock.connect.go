@@ -123,19 +123,53 @@ type LockServiceClient interface {
 	ListSessions(context.Context, *pb.ListSessionsRequest) (*pb.ListSessionsResponse, error)
 	// GetWaitChain returns what a session is waiting for, directly or through other sessions.
 	GetWaitChain(context.Context, *pb.GetWaitChainRequest) (*pb.GetWaitChainResponse, error)
-	// ListEvents returns one page of recent events. It is the long-poll form of Watch.
+	// ListEvents returns one page of recent events. It is the long-poll form of Watch. Each event
+	// has a revision, which increases by 1 and is the same on all members. Pass the response's
+	// revision as the next after_revision, on any member, and there are no gaps or duplicates. After
+	// REASON_REVISION_OUT_OF_RANGE, read the lists again, and continue from their revision.
 	ListEvents(context.Context, *pb.ListEventsRequest) (*pb.ListEventsResponse, error)
 	// ListProblems returns the latest deadlocks, expired leases, revocations and rejected writes, and
-	// the leases that have refused requests (A6).
+	// the leases that have refused requests (A6). It also returns failed jobs.
+	//
+	// Each kind of problem has its own bounded buffer. Revocations include the waits and minimum holds
+	// that they ended. A lease that one user revokes and then ends by force is listed once. A deadlock
+	// concerns its cycle and all locks of its victim.
+	//
+	// An expiry has an outage if the service was silent for most of the time in which the session's
+	// keepalive was due, which is from a third of its TTL to the end of it. Silent means that the
+	// service logged nothing, either until a new leader was elected or past a deadline.
+	//
+	// A new acquire that gets LOCKED counts as a refusal by the lock's oldest lease, and by no lease if
+	// a minimum hold or a pause has caused it.
 	ListProblems(context.Context, *pb.ListProblemsRequest) (*pb.ListProblemsResponse, error)
-	// GetStats returns totals, recent activity and the sessions that block others (A6).
+	// GetStats returns totals, recent activity and the sessions that block others (A6). It examines
+	// only contended locks, and a bounded number of them, starting with those of the oldest requests.
+	// It ranks the root blockers by the longest wait behind them, directly or through other sessions,
+	// and lists a lock once however many holders it has. Of more than 10, it returns the first 5, and
+	// the 5 others that block the most sessions.
 	GetStats(context.Context, *pb.GetStatsRequest) (*pb.GetStatsResponse, error)
 	// GetUser returns the user's name, roles and longest TTL. It needs no leader.
 	GetUser(context.Context, *pb.GetUserRequest) (*pb.GetUserResponse, error)
-	// Watch streams events without gaps or duplicates, or ends with an error (A4).
+	// Watch streams events without gaps or duplicates, or ends with an error (A4). It never ends by
+	// itself. After a broken connection, an "unavailable" error or a silence of over 10 s, watch again
+	// from the last revision that you received.
+	//
+	// With the Content-Type application/json, the stream has one message per line. An error before the
+	// first message is reported as for any call, and a later one in error.reason of a last line.
+	//
+	// With application/connect+json, it is a Connect stream, whose HTTP status is always 200. Each
+	// message is prefixed with a flags byte, normally 0, and a 4-byte big-endian length. An error is
+	// in error.details[0].debug.reason of a last message with the flags 2.
 	Watch(context.Context, *pb.WatchRequest) (*connect.ServerStreamForClient[pb.WatchResponse], error)
 	// Batch runs independent requests. The first message carries all immediate responses, and
-	// responses to parked requests follow.
+	// responses to parked requests follow. With application/json, each message is one line. For
+	// example, {"requests": [{"keepAlive": {…}}]} returns {"items": [{"index": 0, "response": {…}}]}.
+	//
+	// A batch has up to 1,024 requests in 1 MiB, of which at most 16 are List or Get calls. Keep a
+	// batch with calls of open sessions below 64 KiB, because the server reserves capacity only for
+	// batches up to that size. A parked batch occupies its connection. To merge batches, repeat their
+	// polls in a new batch, which makes the old ones return. Unlike a single call, a batch does not
+	// wait for an election.
 	Batch(context.Context, *pb.BatchRequest) (*connect.ServerStreamForClient[pb.BatchResponse], error)
 }
 
@@ -540,19 +574,53 @@ type LockServiceHandler interface {
 	ListSessions(context.Context, *pb.ListSessionsRequest) (*pb.ListSessionsResponse, error)
 	// GetWaitChain returns what a session is waiting for, directly or through other sessions.
 	GetWaitChain(context.Context, *pb.GetWaitChainRequest) (*pb.GetWaitChainResponse, error)
-	// ListEvents returns one page of recent events. It is the long-poll form of Watch.
+	// ListEvents returns one page of recent events. It is the long-poll form of Watch. Each event
+	// has a revision, which increases by 1 and is the same on all members. Pass the response's
+	// revision as the next after_revision, on any member, and there are no gaps or duplicates. After
+	// REASON_REVISION_OUT_OF_RANGE, read the lists again, and continue from their revision.
 	ListEvents(context.Context, *pb.ListEventsRequest) (*pb.ListEventsResponse, error)
 	// ListProblems returns the latest deadlocks, expired leases, revocations and rejected writes, and
-	// the leases that have refused requests (A6).
+	// the leases that have refused requests (A6). It also returns failed jobs.
+	//
+	// Each kind of problem has its own bounded buffer. Revocations include the waits and minimum holds
+	// that they ended. A lease that one user revokes and then ends by force is listed once. A deadlock
+	// concerns its cycle and all locks of its victim.
+	//
+	// An expiry has an outage if the service was silent for most of the time in which the session's
+	// keepalive was due, which is from a third of its TTL to the end of it. Silent means that the
+	// service logged nothing, either until a new leader was elected or past a deadline.
+	//
+	// A new acquire that gets LOCKED counts as a refusal by the lock's oldest lease, and by no lease if
+	// a minimum hold or a pause has caused it.
 	ListProblems(context.Context, *pb.ListProblemsRequest) (*pb.ListProblemsResponse, error)
-	// GetStats returns totals, recent activity and the sessions that block others (A6).
+	// GetStats returns totals, recent activity and the sessions that block others (A6). It examines
+	// only contended locks, and a bounded number of them, starting with those of the oldest requests.
+	// It ranks the root blockers by the longest wait behind them, directly or through other sessions,
+	// and lists a lock once however many holders it has. Of more than 10, it returns the first 5, and
+	// the 5 others that block the most sessions.
 	GetStats(context.Context, *pb.GetStatsRequest) (*pb.GetStatsResponse, error)
 	// GetUser returns the user's name, roles and longest TTL. It needs no leader.
 	GetUser(context.Context, *pb.GetUserRequest) (*pb.GetUserResponse, error)
-	// Watch streams events without gaps or duplicates, or ends with an error (A4).
+	// Watch streams events without gaps or duplicates, or ends with an error (A4). It never ends by
+	// itself. After a broken connection, an "unavailable" error or a silence of over 10 s, watch again
+	// from the last revision that you received.
+	//
+	// With the Content-Type application/json, the stream has one message per line. An error before the
+	// first message is reported as for any call, and a later one in error.reason of a last line.
+	//
+	// With application/connect+json, it is a Connect stream, whose HTTP status is always 200. Each
+	// message is prefixed with a flags byte, normally 0, and a 4-byte big-endian length. An error is
+	// in error.details[0].debug.reason of a last message with the flags 2.
 	Watch(context.Context, *pb.WatchRequest, *connect.ServerStream[pb.WatchResponse]) error
 	// Batch runs independent requests. The first message carries all immediate responses, and
-	// responses to parked requests follow.
+	// responses to parked requests follow. With application/json, each message is one line. For
+	// example, {"requests": [{"keepAlive": {…}}]} returns {"items": [{"index": 0, "response": {…}}]}.
+	//
+	// A batch has up to 1,024 requests in 1 MiB, of which at most 16 are List or Get calls. Keep a
+	// batch with calls of open sessions below 64 KiB, because the server reserves capacity only for
+	// batches up to that size. A parked batch occupies its connection. To merge batches, repeat their
+	// polls in a new batch, which makes the old ones return. Unlike a single call, a batch does not
+	// wait for an election.
 	Batch(context.Context, *pb.BatchRequest, *connect.ServerStream[pb.BatchResponse]) error
 }
 
