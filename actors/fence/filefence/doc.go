@@ -25,4 +25,20 @@
 // Network and FUSE file systems do not guarantee the necessary behavior of flock, rename and fsync.
 // Known types are refused on Linux, macOS and FreeBSD. Everything below the root must be on one
 // file system, and all publishers of a path must use the same root.
+//
+// Create the root beforehand, below a mount point, so that an unmounted disk causes an error. The
+// root of "lkactor publish" is the parent directory of DEST. Include the hidden directory in
+// backups, and never clean it by hand. Leave the output's directories writable, so that
+// [Publisher.Prune] can delete them.
+//
+// A version has the mode of its source, minus the umask. What only a group may read keeps that
+// group, unless the parent directory has the setgid bit. A source that would lock out the current
+// readers is refused. ACLs are not copied. As with cp, the mask of the source's ACL becomes the
+// group's permissions.
+//
+// If the root was copied by a tool that follows links, publishing fails with "readlink …: invalid
+// argument". To repair the copy, run this command in the root, move each published name away, and
+// publish it again:
+//
+//	find .fence/owners -mindepth 1 -maxdepth 1 -type d -exec rm -r {} +
 package filefence

@@ -35,6 +35,9 @@ var stallTimeout = time.Minute
 // instance. NewClient returns an error if there are none. It does not contact the store.
 //
 // The client abandons a connection that makes no progress for a minute.
+//
+// An upload is tried up to ten times. A profile supplies only credentials, and not the endpoint,
+// the region or a role to assume.
 func NewClient(ctx context.Context) (*minio.Client, error) {
 	if err := usertext.CheckEnvironment("AWS_"); err != nil {
 		return nil, err

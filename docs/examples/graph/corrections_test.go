@@ -79,7 +79,7 @@ func (s *site) want(query, want string) {
 func withBalance(ledger sqlfence.Ledger) graph.Graph {
 	const addUp = "INSERT INTO balances SELECT $1, sum(total) FROM demo_report WHERE day <= $1"
 	balance := graph.Task{
-		Name: "balance", After: []string{"report"}, Cumulative: true,
+		Name: "balance", After: []string{"report"}, Cumulative: true, Timeout: 10 * time.Minute,
 		Work: graph.Commit(ledger, "tables/balances", statement[Tx](addUp)),
 		Undo: graph.Undo(statement[Tx]("DELETE FROM balances WHERE day = $1")),
 	}

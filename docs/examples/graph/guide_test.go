@@ -17,6 +17,7 @@ var pages = map[string]string{
 	"../../guides/graphs.md":   ".",
 	"../../guides/replicas.md": "../replicas",
 	"../../reference/graph.md": ".",
+	"../../reference/runs.md":  ".",
 }
 
 var goBlock = regexp.MustCompile("(?s)```go\n(.*?)```")
@@ -49,7 +50,7 @@ func TestPagesQuoteTheExamples(t *testing.T) {
 
 // A name is introduced by the code or the text before its block. Packages need no introduction.
 func TestPagesIntroduceTheNamesInTheirCode(t *testing.T) {
-	const packages = "actor actors client context graph log os signal slices sqlfence syscall time"
+	const packages = "actor actors client context graph log os signal slices sql sqlfence syscall time"
 	for page := range pages {
 		text := readFile(t, page)
 		known := map[string]bool{}

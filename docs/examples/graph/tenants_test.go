@@ -6,6 +6,7 @@ import (
 	"errors"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/fence/sqlfence"
@@ -28,7 +29,10 @@ func TestEachTenantHasARunOfItsOwn(t *testing.T) {
 		return invoices.SubmitIn(ctx, tx, a.ID+":acme", a.ID+":globex")
 	}
 	keep := func(context.Context, graph.Attempt, *sql.Tx) error { return nil } // redo each tenant's run yourself
-	task := graph.Task{Name: "tenants", Work: graph.Commit(ledger, "tenants", submit), Undo: graph.Undo(keep)}
+	task := graph.Task{
+		Name: "tenants", Timeout: time.Minute,
+		Work: graph.Commit(ledger, "tenants", submit), Undo: graph.Undo(keep),
+	}
 
 	if _, err := graph.Run(t.Context(), engine.Client(), graph.Graph{Name: "nights", ID: "mon", Tasks: []graph.Task{task}}); err != nil {
 		t.Fatal(err)

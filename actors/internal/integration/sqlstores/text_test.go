@@ -7,7 +7,6 @@ import (
 	"database/sql"
 	"fmt"
 	"os"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -69,16 +68,11 @@ func TestLiteralsMatchParameters(t *testing.T) {
 	})
 }
 
-// documentedConversion returns the statement of the reference that begins with prefix. It ends
-// before the next comment or with the code block.
-func (h *harness) documentedConversion(prefix string) string {
-	text, err := os.ReadFile("../../../../docs/reference/ledger.md")
+// documentedConversion returns the script that converts the names in the given kind of database.
+func (h *harness) documentedConversion(database string) string {
+	text, err := os.ReadFile("../../../../docs/deploy/convert-names-" + database + ".sql")
 	h.check(err)
-	match := regexp.MustCompile("(?s)(" + regexp.QuoteMeta(prefix) + ".*?;)\n[-`]").FindSubmatch(text)
-	if match == nil {
-		h.Fatalf("the reference has no statement that begins with %q", prefix)
-	}
-	return string(match[1])
+	return string(text)
 }
 
 // createEncodedDatabase creates a PostgreSQL database, and returns a function that connects to it.
@@ -157,7 +151,7 @@ func TestDocumentedConversionOnPostgreSQL(t *testing.T) {
 			_, err := converting.Exec("INSERT INTO lkactor_ledger VALUES ($1, 'unfinished', NULL, NULL)", test.names[0])
 			h.check(err)
 
-			statement := h.documentedConversion("-- PostgreSQL")
+			statement := h.documentedConversion("postgresql")
 			if test.client != test.database {
 				statement = strings.Replace(statement, "getdatabaseencoding()", "'"+test.client+"'", 1)
 			}
@@ -199,7 +193,7 @@ func TestConvertingConnectionIsRefused(t *testing.T) {
 				h.check(err)
 			}
 		}
-		h.exec(h.documentedConversion("INSERT INTO lkactor_fence"))
+		h.exec(h.documentedConversion("mysql"))
 		h.wantError(h.fence.Guard(h.ctx, "Bern", 6, h.mustNotRun), fence.ErrStaleToken)
 		h.wantError(h.fence.Guard(h.ctx, "Köln", 6, h.mustNotRun), fence.ErrStaleToken)
 	})
