@@ -237,6 +237,54 @@ func TestCaughtUp(t *testing.T) {
 	})
 }
 
+// The leader of an idle cluster may send only heartbeats to a member that has restarted. That
+// happens if the member's last acknowledgment arrives late, and Raft takes it for the response to
+// its probe.
+func TestHeartbeatShowsWhetherAFollowerHasCaughtUp(t *testing.T) {
+	for leaderCommit, want := range map[uint64]bool{
+		0: false, // the leader does not say
+		2: true,
+		3: false,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			h := newHarness(t)
+			h.deliver(committing(2, appendMessage(3, at(foundingTerm, 1), "3")))
+			must(t, h.post(t.Context(), func(l *loop) error {
+				l.catchUp = store.Position{} // as after a restart
+				return nil
+			}))
+			heartbeat := committing(2, message(raftpb.MsgHeartbeat, b, 3))
+			heartbeat.Index = &leaderCommit
+			h.deliver(heartbeat)
+			if got := h.Progress(); got.CaughtUp != want {
+				t.Errorf("the leader has committed entry %d, and the progress is %+v", leaderCommit, got)
+			}
+		})
+	}
+}
+
+func TestHeartbeatCarriesTheLeadersCommitIndex(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, view := newLeader(t)
+		h.locked(func() { h.followers = []uint64{b.ID} }) // c falls behind
+		must(t, h.Propose(view.Term, []byte("x")))
+		synctest.Wait()
+		h.locked(func() { h.sent = nil })
+		synctest.Sleep(timeout / electionTicks)
+		if !h.hasSent(raftpb.MsgHeartbeat) {
+			t.Fatal("the leader has sent no heartbeat")
+		}
+		want := h.Progress().Committed
+		h.locked(func() {
+			for _, m := range h.sent {
+				if m.GetType() == raftpb.MsgHeartbeat && m.GetIndex() != want {
+					t.Errorf("the heartbeat to %d has the index %d, want %d", m.GetTo(), m.GetIndex(), want)
+				}
+			}
+		})
+	})
+}
+
 func TestBlockedLeaderLearnsOfItsSuccessor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, view := newLeader(t)

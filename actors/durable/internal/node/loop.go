@@ -46,7 +46,7 @@ type loop struct {
 	announcedTerm   uint64 // this member has proposed StateMachine.TermStart
 	establishedTerm uint64 // StateMachine.Establish was called
 
-	// catchUp is the commit index in the first append or snapshot from the leader of a term. A
+	// catchUp is the first commit index that the leader of a term has reported; see leaderCommit. A
 	// follower counts as caught up once it has applied that much.
 	catchUp store.Position
 
@@ -176,9 +176,7 @@ func (l *loop) step(from member.Member, m *raftpb.Message) error {
 			return errors.Join(err, l.config.Store.RecordRollback(err))
 		}
 	}
-	replicates := m.GetType() == raftpb.MsgApp || m.GetType() == raftpb.MsgSnap
-	if replicates && m.GetTerm() > l.catchUp.Term {
-		committed := max(m.GetCommit(), m.GetSnapshot().GetMetadata().GetIndex())
+	if committed, ok := leaderCommit(m); ok && m.GetTerm() > l.catchUp.Term {
 		l.catchUp = store.Position{Term: m.GetTerm(), Index: committed}
 	}
 	if !l.ties.admit(m) {
@@ -189,6 +187,22 @@ func (l *loop) step(from member.Member, m *raftpb.Message) error {
 		l.leader = from
 	}
 	return nil
+}
+
+// leaderCommit returns the index up to which the leader has committed its log, if m reports it.
+//
+// Raft caps the Commit of a heartbeat at what the follower has acknowledged, so that field cannot
+// show a lag. But heartbeats may be all that a restarted follower of an idle cluster receives. The
+// leader therefore puts its own commit index into a heartbeat's Index, which Raft does not use. A
+// leader that leaves it 0 reports nothing.
+func leaderCommit(m *raftpb.Message) (index uint64, ok bool) {
+	switch m.GetType() {
+	case raftpb.MsgApp, raftpb.MsgSnap:
+		return max(m.GetCommit(), m.GetSnapshot().GetMetadata().GetIndex()), true
+	case raftpb.MsgHeartbeat:
+		return m.GetIndex(), m.GetIndex() != 0
+	}
+	return 0, false
 }
 
 // stepSnapshot is like step for a snapshot. It installs the file at once if Raft accepts it.

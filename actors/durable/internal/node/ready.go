@@ -88,6 +88,9 @@ func (l *loop) send(messages []*raftpb.Message) {
 	}
 	for _, m := range messages {
 		l.ties.sending(m)
+		if m.GetType() == raftpb.MsgHeartbeat {
+			m.Index = new(l.raft.BasicStatus().GetCommit()) // see leaderCommit
+		}
 		if m.GetType() == raftpb.MsgSnap {
 			l.snapshots.send(l.network, l.find(m.GetTo()), m)
 		} else {
