@@ -12,7 +12,15 @@ import (
 
 // BenchmarkLongEntry measures how long the actors need for one costly log entry of a user with the
 // default quotas of 2,000 sessions and 10,000 leases. It excludes the responses to parked requests
-// and the logging of events. The security policy quotes the results.
+// and the logging of events. On two cores, a crafted deadlock takes 0.23 s, and expiring all
+// leases takes 0.16 s. An entry is applied without interruption, and costlier ones exist:
+//
+//   - One release can move many sets to other queues. A move needs a deadlock search if the session
+//     holds a lock meanwhile, or asks for a lower semaphore limit than the waiter behind it. 1,000
+//     such sets have taken 3 to 7 s, which is not charged to the user.
+//   - Resizing a pool can abort many of its jobs one by one. 660 victims have taken 0.7 s.
+//
+// Both times grow with the square of the number of jobs. The security policy quotes the longest.
 func BenchmarkLongEntry(b *testing.B) {
 	b.Run("deadlock", func(b *testing.B) { measureEntry(b, craftedDeadlock) })
 	b.Run("expiry", func(b *testing.B) { measureEntry(b, massExpiry) })

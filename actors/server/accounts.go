@@ -20,6 +20,10 @@ type (
 // comes from this process's account or root. Where the system cannot tell, srv serves everyone, and
 // logs a warning when it starts. RestrictAccounts must be called before srv starts.
 //
+// Only Linux can tell, and only if the process may use sock_diag(7), so a systemd unit with
+// RestrictAddressFamilies must allow AF_NETLINK. A connection whose owner is unknown, as after a
+// firewall's redirect, is denied.
+//
 // Unstable: it is exported for the lkactor command, and any release may change it.
 func RestrictAccounts(srv *http.Server, logger *slog.Logger, deny func(http.ResponseWriter, error)) {
 	identifyAccounts(srv, logger)

@@ -39,7 +39,8 @@ const (
 	// responses to the batch's other requests.
 	maxBatchLargeReads = 16
 	// maxStreams limits the concurrent calls on a client's HTTP/2 connection, and maxUnreadBytes
-	// their unread bodies. net/http allocates both before any handler can check a limit.
+	// their unread bodies. net/http allocates both before any handler can check a limit. A gRPC
+	// client with more waiters needs Batch, or a separate connection for keepalives.
 	maxStreams     = 100
 	maxUnreadBytes = 64 << 10
 

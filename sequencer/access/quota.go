@@ -20,11 +20,12 @@ type Quota struct {
 	// Sessions limits the open sessions, and therefore also the parked Acquire calls.
 	Sessions int
 	// Leases limits the sum of leases, queued requests and minimum holds. A queued request counts
-	// once for each lock that it names.
+	// once for each lock that it names. The session remembers those locks to recognize a retry, so
+	// they count until it ends or acquires again, even if the request has given up or was released.
 	Leases int
 	// LeasesPerSession limits the leases of one session, and thus the size of a keepalive response.
 	LeasesPerSession int
-	// Watches limits the Watch streams and parked ListEvents calls.
+	// Watches limits the Watch streams, gRPC reflection streams and parked ListEvents calls.
 	Watches int
 	// StoredBytes limits the store, and is at most 1 GiB. The size of a value includes its key, its
 	// lock's name and 256 bytes of overhead. All values of a lock are charged to the user who last

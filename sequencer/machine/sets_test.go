@@ -149,7 +149,8 @@ func TestS_CostOfAWideSet(t *testing.T) {
 	}
 }
 
-// BenchmarkHerd times the one command in which all sets move.
+// BenchmarkHerd times the one command in which all sets move, which delays all other requests. On
+// two cores, 1,000 sets take 8 ms, and 100,000 take 0.9 s. Only the quotas limit their number.
 func BenchmarkHerd(b *testing.B) {
 	for _, n := range []int{1000, 100_000} {
 		b.Run(fmt.Sprint("sets=", n), func(b *testing.B) {

@@ -8,6 +8,9 @@
 //	lock         locked while the directory is open
 //	process      the ID of the process that opened it last
 //
+// The first four have checksums. Entries, backups and the state in snapshots use the messages of
+// journal.proto. The subdirectory history belongs to package recorder.
+//
 // A rollback means that the directory of this member or another was replaced by an old copy.
 //
 // A directory is always read and verified before anything is written to it, because opening the log

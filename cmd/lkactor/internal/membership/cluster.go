@@ -116,7 +116,10 @@ the addresses in --server belong to different clusters.`,
 func clusterAction(use, example, short string, args cobra.PositionalArgs,
 	call func(context.Context, cli.AdminConn, []string) (clusterResponse, error),
 ) *cobra.Command {
-	cmd := &cobra.Command{Use: use, Short: short, Example: "  lkactor cluster " + example, Args: args}
+	long := short + `.
+
+If an election interrupts the command, it exits with 69 and is safe to repeat.`
+	cmd := &cobra.Command{Use: use, Short: short, Long: long, Example: "  lkactor cluster " + example, Args: args}
 	out := cli.NewReporter(cmd)
 	return cli.AdminCommand(cmd, func(ctx context.Context, admin cli.AdminConn, args []string) error {
 		resp, err := call(ctx, admin, args)

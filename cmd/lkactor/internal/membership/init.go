@@ -82,7 +82,24 @@ to the environment files. Other settings in those files are kept. This changes
 only files: 'lkactor cluster add' and 'remove' change the running cluster.
 
 With --shared-name, add a name for clients to every server certificate, as init
-does. Later updates keep it.`,
+does. Later updates keep it. Copy the new certificates to the members before any
+client uses the name.
+
+To correct a host before the cluster has formed, edit DIR/admin/members and run
+update. Then copy the files, restart every member, and load client.env again.
+
+To replace most members, add the new members first, and remove the old members
+in a later update. The new members could otherwise form a second cluster.
+
+To shrink a cluster to a single server, remove the other members, and run update
+with only that member. Its next restart closes the port for members.
+
+To move a single server, stop it for good, write NAME=HOST to DIR/admin/members,
+and run update. Copy its folder to the new host, move its data directory there,
+and point the clients at it.
+
+If the addresses of all members have changed, they cannot elect a leader. Make
+the old addresses work again, or restore the cluster from a member's directory.`,
 		Example: `  lkactor cluster update locks
   lkactor cluster update locks --members a=locks-1,b=locks-2,d=locks-4
   lkactor cluster update locks --shared-name locks.example.com`,
