@@ -115,7 +115,8 @@ class Lease:
 
         Inside a block, only this lease ends, and the block goes on. To acquire more locks there,
         open the block with Client.session and use Session.lock. That may acquire this lock again
-        in any mode, once any minimum hold has ended.
+        in any mode, once any minimum hold has ended. This is how a reader becomes a writer. It must
+        then read again, because another job may have written in between.
 
         If the lease was lost, release raises LeaseLostError, or DeadlockError for a victim, and
         the end of its block still fails. It waits up to 3 s for the service, or not at all in an
