@@ -18,7 +18,8 @@ const (
 	// clock is before 2026.
 	AutoTokenFloor = machine.AutoTokenFloor
 
-	// NoTokenFloor makes the tokens of new state start at 1, which suits only tests.
+	// NoTokenFloor makes the tokens of new state start at 1, which suits only tests. For a server,
+	// pass --token-floor 0.
 	NoTokenFloor = AutoTokenFloor + 1
 )
 

@@ -3,7 +3,14 @@
 //
 //	go test -bench . ./bench
 //
-// With the integration tag, it also measures what an open console costs a busy server:
+// Each benchmark's comment describes its workload and units. Rows with store=cluster run three
+// members in one process, and divide the jobs evenly among them, except that DAG runs its whole
+// graph through each member in turn. The work of DAG, Graph and Workflow is graph.Repeat, so their
+// figures include no ledger. For a profile, use DAG or Jobs, because Scheduler and Workflow run
+// their jobs in a child process.
+//
+// The integration tag adds Backlog, Waiters and Running, which take minutes and need about 4 GB of
+// memory. With that tag, the package also measures what an open console costs a busy server:
 //
 //	go test -tags integration ./bench -run '^$' -bench Console -benchtime 200x
 //

@@ -8,7 +8,11 @@
 //
 // The test runs in a [testing/synctest] bubble. Time advances whenever all of its goroutines are
 // blocked, so an hour of leases and timeouts takes milliseconds. The code under test must not use
-// the network or sleep while it holds a mutex, because either stops the clock.
+// the network or sleep while it holds a mutex, because either stops the clock. So does waiting for
+// a channel or a context that was created outside the bubble.
+//
+// To inject other faults than those of [Env.Disconnect], wrap an engine in your own
+// [client.Transport], and close that client before the test ends.
 package locktest
 
 import (
