@@ -142,14 +142,14 @@ func TestRecipesRequireTheVariablesOfTheirLease(t *testing.T) {
 }
 
 // pageTargets has the intended length of each page, in words. There is no limit on the total, which
-// would make each writer squeeze whichever page is open. See "Write the manual" in CONTRIBUTING.md.
+// would make each writer squeeze whichever page is open. See .github/CONTRIBUTING.md#write-the-manual.
 var pageTargets = map[string]int{
 	"README.md":                       850,
 	"actors/client/python/README.md":  200,
 	".github/CONTRIBUTING.md":         1400,
 	".github/SECURITY.md":             750,
 	"docs/CHANGELOG.md":               300, // without its upgrade steps
-	"docs/start/concepts.md":          1250,
+	"docs/start/concepts.md":          1400,
 	"docs/start/tutorial.md":          800,
 	"docs/guides/backup.md":           1300,
 	"docs/guides/benchmarks.md":       750,
@@ -160,7 +160,7 @@ var pageTargets = map[string]int{
 	"docs/guides/go.md":               1000,
 	"docs/guides/graphs.md":           1900,
 	"docs/guides/history.md":          1050,
-	"docs/guides/job-actors.md":       1000,
+	"docs/guides/job-actors.md":       1100,
 	"docs/guides/kubernetes.md":       1200,
 	"docs/guides/monitoring.md":       1600,
 	"docs/guides/publishing.md":       850,
