@@ -141,13 +141,16 @@ func (m *metrics) observe(handle *sequencer.Handle, journal sequencer.Journal, c
 	ready := gauge("lkactor.ready", "", "1 if this member can get requests served, otherwise 0.")
 	voters := gauge("lkactor.voters", "{member}", "Voters in the cluster. Only the leader reports it.")
 	reachable := gauge("lkactor.voters.reachable", "{member}",
-		"Voters that respond to the leader, including itself. Only the leader reports it.")
+		"Voters that the leader has heard from within twice the election timeout, including itself. "+
+			"Only the leader reports it.")
 	elections := counter("lkactor.elections", "{election}",
 		"Elections that this member has won, including leadership transfers.")
 	snapshots := counter("lkactor.snapshots.received", "{snapshot}",
-		"Snapshots that this member has installed from a leader, because it was new or too far behind.")
+		"Snapshots that this member has installed from a leader, because it was new or too far behind. "+
+			"If this keeps rising, the member's disk or network cannot keep up.")
 	cluster := gauge("lkactor.cluster.info", "", "Always 1, with the ID of the cluster that this member has joined.")
-	used := gauge("lkactor.quota.used", "", "Usage of a quota, by user and limit. Only the leader reports it.")
+	used := gauge("lkactor.quota.used", "",
+		"Usage of a quota, by user and limit. Only the leader reports it, once that user has called it.")
 	quota := gauge("lkactor.quota.max", "", "Size of a quota, by user and limit. Only the leader reports it.")
 	if err := errors.Join(errs...); err != nil {
 		return err

@@ -13,7 +13,6 @@ import (
 	"testing"
 
 	"github.com/leasekeeper/lkactor/actors/server"
-	"github.com/leasekeeper/lkactor/sequencer/pb"
 )
 
 func readDocument(t *testing.T, name string) string {
@@ -79,18 +78,6 @@ func TestEngineIsNotLinked(t *testing.T) {
 		check(t, err)
 		if dep := regexp.MustCompile(forbidden).Find(deps); dep != nil {
 			t.Errorf("package %s depends on %s", pkg, dep)
-		}
-	}
-}
-
-func TestProtocolDocumentsEveryEvent(t *testing.T) {
-	history := readDocument(t, "guides/history.md")
-	enums := map[string]map[string]int32{"EVENT_TYPE_": pb.EventType_value, "CAUSE_": pb.Cause_value}
-	for prefix, names := range enums {
-		for name, value := range names {
-			if value != 0 && !strings.Contains(history, "`"+strings.TrimPrefix(name, prefix)+"`") {
-				t.Errorf("%s is not documented", name)
-			}
 		}
 	}
 }

@@ -6,6 +6,12 @@
 // acquire latency and the servers' peak memory. It fails if the victim loses a job, the cluster
 // holds an election, or the attack did not have its intended effect.
 //
+// The victim acquires 100 locks per second, starts new jobs and holds leases with a TTL of 3 s. Its
+// latency counts from when each request was due. The last three columns describe the attack.
+// "slow-readers" and "anonymous-idle" open many connections at once, which delays the victim's new
+// connections. If that keeps all cores busy, new jobs can miss their deadline of 3 s, which counts
+// as a failure. All attacks use HTTP/1.1 or its WebSockets.
+//
 // Usage:
 //
 //	go run ./bench/noisy [-attack REGEXP] [-members 3] [-- SERVE-FLAGS]

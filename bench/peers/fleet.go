@@ -17,6 +17,20 @@ import (
 	"github.com/leasekeeper/lkactor/bench/internal/report"
 )
 
+// This file tests whether a fleet keeps its locks through a fault. The clients run in several
+// processes, use the default TTL, and all have the same list of three members. Slow servers share
+// one core with three busy loops, which leaves them about half of it, or a quarter in an overload.
+// The clients have the other cores. A herd is five new jobs for every two holders, which arrive
+// within a second and try to start for 30 s.
+//
+// A job has kept its lock if it was renewed at least 2 s after the kill, after the last new job
+// started, or after 50 s of overload. The cluster has recovered from an overload if it renews
+// leases and loses no job in the last 10 s of 67. Elections, refused sessions and connections count
+// from the fault. The connections are all those that the machine accepted.
+//
+// The outcome depends on the machine. If its cores are too slow for the holders alone, lkactor too
+// loses jobs in "overload" and "tls-failover".
+
 // A fault is what happens to a fleet once all its jobs hold their locks.
 type fault int
 

@@ -17,7 +17,8 @@ import (
 )
 
 // This file compares the CPU time and disk writes of lkactor and etcd while many jobs hold locks
-// and send only keepalives.
+// and send only keepalives, with the default TTL. CPU is the share of one core that all servers use
+// together, and MB/s is what each of them writes to disk.
 
 const (
 	// idleRampUp spreads the jobs evenly over one keepalive interval. If they started at once,

@@ -148,16 +148,14 @@ func compareWithRiver(ctx context.Context, _ pair[string]) (_ *report.Result, er
 
 	r := &report.Result{
 		Name:    "river",
-		Setup:   fmt.Sprintf("Medians of %d rounds and of their ratios, with %d workers.", n, queueWorkers),
+		Setup:   fmt.Sprintf("Medians of %d rounds, with %d workers.", n, queueWorkers),
 		Columns: []string{"Measurement", "lkactor, ms", "Baseline, ms", "Ratio"},
 	}
 	add := func(label string, samples map[string][]float64, ours, baseline string) {
 		a, b := report.Percentile(samples[ours], 50), report.Percentile(samples[baseline], 50)
-		var ratios []float64
-		for round, sample := range samples[ours] {
-			ratios = append(ratios, sample/samples[baseline][round])
-		}
-		r.Add(label, a/1000, b/1000, report.Percentile(ratios, 50))
+		// The median of each round's ratio would be steadier, but it can contradict the two columns
+		// beside it, because the three medians may come from different rounds.
+		r.Add(label, a/1000, b/1000, a/b)
 	}
 	add("CPU of a run of one task", cpu, "runs", "jobs")
 	add("Elapsed time for each such run", wall, "runs", "jobs")

@@ -20,6 +20,8 @@ import (
 )
 
 // This file compares what "lkactor run" and "etcdctl lock" cost a machine while their job sleeps.
+// The figures leave out the job's command, and those for "run" include its guard. The jobs share
+// the program's pages, so a single job needs more memory.
 
 const (
 	wrappedJobs = 16

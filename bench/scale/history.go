@@ -18,6 +18,10 @@ import (
 
 // longHistory generates the history files of a simulated fleet for each workload. It measures their
 // size, and the time that "lkactor explain" and "lkactor jobs" take to search them.
+//
+// One in ten of the short jobs waits for its predecessor, and one in a thousand loses its lease.
+// --lock, --session and --problems cover the whole day. --problems takes longer for each job if
+// waits often span two files, as in a queue of several thousand.
 func longHistory(ctx context.Context, binary string, length time.Duration) (*report.Result, error) {
 	r := &report.Result{
 		Name: "history",

@@ -64,6 +64,8 @@ func writeDeadlocks(w io.Writer, deadlocks, waiters int) {
 }
 
 // readLogs compares the CPU time of "explain --problems" and "check" with that of "replay".
+// The first two logs have 5,000 clients and 1,000 locks, and the last has its deadlocks behind a
+// queue of 10,000.
 func readLogs(ctx context.Context, binary string, percent int) (*report.Result, error) {
 	r := &report.Result{
 		Name:  "logs",

@@ -39,6 +39,8 @@ func (l replayLog) text() (text []byte) {
 
 // replaySpeed times "lkactor replay" on actors and inline, that is, with function calls instead of
 // messages. The two alternate, and their ratio is the cost of the actors.
+// The table has the median of the rounds' ratios. It grows with the number of locks in use, because
+// each lock needs an actor and a goroutine.
 func replaySpeed(ctx context.Context, binary string, rounds int) (*report.Result, error) {
 	r := &report.Result{
 		Name:    "replay",

@@ -2,13 +2,10 @@ package serve
 
 import (
 	"context"
-	"flag"
-	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"regexp"
-	"strings"
 	"testing"
 
 	"go.opentelemetry.io/otel/metric"
@@ -16,8 +13,6 @@ import (
 	"github.com/leasekeeper/lkactor/actors"
 	"github.com/leasekeeper/lkactor/actors/testutil/systemtest"
 )
-
-var updateDocs = flag.Bool("update-docs", false, "regenerate the table in docs/guides/monitoring.md")
 
 // An eagerMeter gives each instrument a value, because Prometheus omits those that have none.
 type eagerMeter struct{ metric.Meter }
@@ -53,7 +48,8 @@ func (m eagerMeter) Int64ObservableGauge(
 	return m.Meter.Int64ObservableGauge(name, append(opts, metric.WithInt64Callback(observeZero))...)
 }
 
-func TestMetricsDocument(t *testing.T) {
+// The HELP lines are the only reference of the metrics, so each metric needs one.
+func TestMetricsAreDescribed(t *testing.T) {
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -71,20 +67,30 @@ func TestMetricsDocument(t *testing.T) {
 
 	scrape := httptest.NewRecorder()
 	handler.ServeHTTP(scrape, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/metrics", nil))
-	const header = "| Metric | Type | Meaning |\n|---|---|---|\n"
-	table := header
-	family := regexp.MustCompile(`# HELP (lkactor_\w+) (.*)\n# TYPE \w+ (\w+)`)
-	for _, match := range family.FindAllStringSubmatch(scrape.Body.String(), -1) {
-		table += fmt.Sprintf("| `%s` | %s | %s |\n", match[1], match[3], match[2])
+	text := scrape.Body.String()
+	described := make(map[string]bool)
+	for _, match := range regexp.MustCompile(`(?m)^# HELP (lkactor_\w+) \S.*\.$`).FindAllStringSubmatch(text, -1) {
+		described[match[1]] = true
+	}
+	families := regexp.MustCompile(`(?m)^# TYPE (lkactor_\w+)`).FindAllStringSubmatch(text, -1)
+	if len(families) == 0 {
+		t.Fatalf("found no metrics in:\n%s", text)
+	}
+	for _, match := range families {
+		if !described[match[1]] {
+			t.Errorf("%s needs a description that ends with a period", match[1])
+		}
 	}
 
-	const document = "../../../../docs/guides/monitoring.md"
-	text, err := os.ReadFile(document)
-	must(err)
-	introduction, _, _ := strings.Cut(string(text), header)
-	if *updateDocs {
-		must(os.WriteFile(document, []byte(introduction+table), 0o644))
-	} else if string(text) != introduction+table {
-		t.Errorf("%s is out of date; run go test -update-docs and review the diff", document)
+	// A renamed metric would silently switch off the alerts and panels that use it.
+	name := regexp.MustCompile(`\b(lkactor_\w+?)(?:_bucket|_count|_sum)?\b`)
+	for _, file := range []string{"alerts.yml", "dashboard.json"} {
+		queries, err := os.ReadFile("../../../../docs/deploy/" + file)
+		must(err)
+		for _, match := range name.FindAllStringSubmatch(string(queries), -1) {
+			if !described[match[1]] {
+				t.Errorf("%s uses %s, which the server does not export", file, match[0])
+			}
+		}
 	}
 }
