@@ -226,7 +226,7 @@ func TestKeepAliveEndsOnlyTheMissingLease(t *testing.T) {
 	})
 }
 
-// docs/guides/kubernetes.md lists these outages. The worst one begins just before a keepalive.
+// docs/start/concepts.md lists these outages. The worst one begins just before a keepalive.
 func TestLeaseSurvivesOutage(t *testing.T) {
 	for _, test := range []struct {
 		ttl, outage time.Duration

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// The outages in docs/guides/kubernetes.md allow for the time that a client needs to notice that a
+// The outages in docs/start/concepts.md allow for the time that a client needs to notice that a
 // single server is back. Each begins as a keepalive is sent, 5 s after the previous one.
 func TestKeepAliveReachesARestartedServerInTime(t *testing.T) {
 	const (

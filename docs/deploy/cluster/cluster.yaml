@@ -44,6 +44,7 @@ spec:
       automountServiceAccountToken: false
       # Service links can add LKACTOR_* variables, and the server reads its flags from that prefix.
       enableServiceLinks: false
+      # Each member needs its own node. To try the cluster on one node, delete this affinity.
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:

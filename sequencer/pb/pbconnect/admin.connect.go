@@ -84,6 +84,9 @@ type AdminServiceClient interface {
 	// ReadHistory streams the history, the events that the members have recorded on disk, oldest
 	// first (E3). It returns those that match and that the user may see. Any role may call it, and it
 	// needs no leader. The result is complete only if the stream ends without an error.
+	//
+	// Of another user's failed request, the user sees the reason but not the original message, which
+	// could name another lock. Changes of leader, stalls and gaps are visible to every user.
 	ReadHistory(context.Context, *pb.ReadHistoryRequest) (*connect.ServerStreamForClient[pb.ReadHistoryResponse], error)
 	// ListJobs tells how the jobs of a period went, with one row for each job name. It searches the
 	// history like ReadHistory. A server without a history answers from what it still remembers. Each
@@ -304,6 +307,9 @@ type AdminServiceHandler interface {
 	// ReadHistory streams the history, the events that the members have recorded on disk, oldest
 	// first (E3). It returns those that match and that the user may see. Any role may call it, and it
 	// needs no leader. The result is complete only if the stream ends without an error.
+	//
+	// Of another user's failed request, the user sees the reason but not the original message, which
+	// could name another lock. Changes of leader, stalls and gaps are visible to every user.
 	ReadHistory(context.Context, *pb.ReadHistoryRequest, *connect.ServerStream[pb.ReadHistoryResponse]) error
 	// ListJobs tells how the jobs of a period went, with one row for each job name. It searches the
 	// history like ReadHistory. A server without a history answers from what it still remembers. Each

@@ -116,6 +116,7 @@ type LockServiceClient interface {
 	GetSession(context.Context, *pb.GetSessionRequest) (*pb.GetSessionResponse, error)
 	// ListLocks returns the locks that have a holder, waiter, minimum hold or size, in name order.
 	// With the filter "stored", it returns the locks that have stored values instead.
+	// A prefix on which the user has no role yields an empty list, and not an error.
 	ListLocks(context.Context, *pb.ListLocksRequest) (*pb.ListLocksResponse, error)
 	// ListSessions returns the open sessions, ordered by name and then by age. A user without a role
 	// on the empty prefix gets only their own. With the filter "contains", "host" or "state", those are
@@ -148,7 +149,7 @@ type LockServiceClient interface {
 	// and lists a lock once however many holders it has. Of more than 10, it returns the first 5, and
 	// the 5 others that block the most sessions.
 	GetStats(context.Context, *pb.GetStatsRequest) (*pb.GetStatsResponse, error)
-	// GetUser returns the user's name, roles and longest TTL. It needs no leader.
+	// GetUser returns the user's name, roles and longest TTL. It needs no role and no leader.
 	GetUser(context.Context, *pb.GetUserRequest) (*pb.GetUserResponse, error)
 	// Watch streams events without gaps or duplicates, or ends with an error (A4). It never ends by
 	// itself. After a broken connection, an "unavailable" error or a silence of over 10 s, watch again
@@ -567,6 +568,7 @@ type LockServiceHandler interface {
 	GetSession(context.Context, *pb.GetSessionRequest) (*pb.GetSessionResponse, error)
 	// ListLocks returns the locks that have a holder, waiter, minimum hold or size, in name order.
 	// With the filter "stored", it returns the locks that have stored values instead.
+	// A prefix on which the user has no role yields an empty list, and not an error.
 	ListLocks(context.Context, *pb.ListLocksRequest) (*pb.ListLocksResponse, error)
 	// ListSessions returns the open sessions, ordered by name and then by age. A user without a role
 	// on the empty prefix gets only their own. With the filter "contains", "host" or "state", those are
@@ -599,7 +601,7 @@ type LockServiceHandler interface {
 	// and lists a lock once however many holders it has. Of more than 10, it returns the first 5, and
 	// the 5 others that block the most sessions.
 	GetStats(context.Context, *pb.GetStatsRequest) (*pb.GetStatsResponse, error)
-	// GetUser returns the user's name, roles and longest TTL. It needs no leader.
+	// GetUser returns the user's name, roles and longest TTL. It needs no role and no leader.
 	GetUser(context.Context, *pb.GetUserRequest) (*pb.GetUserResponse, error)
 	// Watch streams events without gaps or duplicates, or ends with an error (A4). It never ends by
 	// itself. After a broken connection, an "unavailable" error or a silence of over 10 s, watch again

@@ -100,6 +100,7 @@ def cluster(ports, tmp_path):
 
 @pytest.fixture
 def sim(monkeypatch, caplog):
+    """Runs the client on a fake clock against scripted members. Use it to test timing."""
     yield Simulation(monkeypatch)
     assert not simulated._request.in_use | simulated._request.acquiring
     assert not [record for record in caplog.get_records("call") if "a background task failed" in record.message]

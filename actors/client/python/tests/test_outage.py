@@ -1,4 +1,4 @@
-"""The outages of a single server that a job survives, as docs/guides/kubernetes.md lists them."""
+"""The outages of a single server that a job survives, as docs/start/concepts.md lists them."""
 
 from contextlib import suppress
 
