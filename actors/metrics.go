@@ -19,7 +19,7 @@ import (
 // engine's events (see recordEvent), and the gauges are read when they are collected (see observe).
 
 // reportTimeout limits how long a collection waits for the sequencer. It is well below the usual
-// timeout of a scrape.
+// timeout of a scrape, so that a member whose engine hangs still reports lkactor.ready as 0.
 const reportTimeout = 2 * time.Second
 
 var (

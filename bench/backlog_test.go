@@ -95,7 +95,8 @@ func floods() []flood {
 
 // BenchmarkBacklog spawns 100,000 jobs at once, beside one that is already running, and fails
 // unless all of them succeed. It compares their CPU time with that of a tenth as many, for which no
-// lock is held.
+// lock is held. The running job can still lose its lease if the server has only an eighth of a
+// core.
 func BenchmarkBacklog(b *testing.B) {
 	for _, store := range backlogStores {
 		for _, f := range floods() {

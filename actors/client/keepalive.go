@@ -63,6 +63,10 @@ func (s *Session) keepAliveInterval() time.Duration { return min(s.ttl/3, maxKee
 // SafeTTL returns the least TTL with which a job survives the failure of a member, and the measured
 // latency from which that follows. Both are 0 if the service is less than 100 ms away.
 //
+// The TTL is 9 s plus twelve times the latency. That is cautious: it allows for a silent member, a
+// new connection and a lost packet, all within the third of the TTL that "lkactor run" has for a
+// keepalive.
+//
 // Unstable: it is exported for the lkactor command, and any release may change it.
 func (c *Client) SafeTTL() (ttl, latency time.Duration) {
 	latency = c.transport.Latency()

@@ -46,7 +46,9 @@ type Config struct {
 	HistoryFileBytes int64
 	// HistoryMaxBytes is the total size above which the oldest history files are deleted. Finished
 	// files count with their compressed size. Files are also deleted if the disk has less than
-	// 512 MiB or a quarter of its size free, whichever is less.
+	// 512 MiB or a quarter of its size free, whichever is less. Even then, the newest files stay, up
+	// to twice HistoryFileBytes. Only Linux, macOS and FreeBSD check the free space, so Windows does
+	// not delete files to keep disk space free.
 	HistoryMaxBytes int64
 	// Skip lists log entries that are not applied because they make the engine panic. It must be
 	// the same on all members. Clear it after a [Restore], which begins a new log.

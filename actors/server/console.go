@@ -6,7 +6,9 @@ import (
 	"net/http"
 )
 
-// consoleFiles is the web console, an ordinary client of the JSON API.
+// consoleFiles is the web console, an ordinary client of the JSON API. The times that it shows for
+// waits and leases include outages of the service. Like the history, it cannot show the writes that
+// a user's own database or object store has rejected.
 //
 //go:embed console
 var consoleFiles embed.FS

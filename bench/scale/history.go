@@ -21,7 +21,8 @@ import (
 //
 // One in ten of the short jobs waits for its predecessor, and one in a thousand loses its lease.
 // --lock, --session and --problems cover the whole day. --problems takes longer for each job if
-// waits often span two files, as in a queue of several thousand.
+// waits often span two files, as in a queue of several thousand. The times are for a directory.
+// Through the service, a search takes at least twice its CPU time.
 func longHistory(ctx context.Context, binary string, length time.Duration) (*report.Result, error) {
 	r := &report.Result{
 		Name: "history",

@@ -89,7 +89,9 @@ if the service is unreachable when TIME has passed. A timeout or an interruption
 leaves the size set.
 
 A size above the jobs' limit gives them higher slots than they expect. Do not
-raise a pool whose slots stand for something, such as the GPUs of a machine.`,
+raise a pool whose slots stand for something, such as the GPUs of a machine.
+
+` + resizeJSONHelp,
 		Example: `  lkactor pool set db/pool 2
   lkactor pool set db/pool 0 --wait 30m`,
 		Args: cobra.MatchAll(cli.ExactArgs(2, "a lock and a size"), func(_ *cobra.Command, args []string) error {
@@ -166,13 +168,18 @@ func explainNegativeSize(_ *cobra.Command, err error) error {
 	return fmt.Errorf("%w, got %q", errSize, word)
 }
 
+const resizeJSONHelp = `--json prints the fields lock, size, previousSize, limit, holderCount,
+waiterCount and victimCount. A size is null if none is stored.`
+
 func newPoolUnset() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "unset LOCK",
 		Short: "Let the jobs' own limit apply again",
 		Long: `Remove the size of a pool, which also ends a pause. The limit that the jobs ask
 for applies again, and not an earlier size. If that limit is below the size,
-this lowers the pool as 'lkactor pool set' would.`,
+this lowers the pool as 'lkactor pool set' would.
+
+` + resizeJSONHelp,
 		Example: "  lkactor pool unset db/pool",
 		Args:    cli.ExactArgs(1, "one lock"),
 	}
