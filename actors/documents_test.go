@@ -154,7 +154,7 @@ var pageTargets = map[string]int{
 	"docs/guides/backup.md":           1300,
 	"docs/guides/benchmarks.md":       750,
 	"docs/guides/cluster.md":          1400,
-	"docs/guides/embedded-cluster.md": 400,
+	"docs/guides/embedded-cluster.md": 500,
 	"docs/guides/embedding.md":        600,
 	"docs/guides/fencing.md":          1500,
 	"docs/guides/go.md":               1000,
