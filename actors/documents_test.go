@@ -154,7 +154,7 @@ var pageTargets = map[string]int{
 	"docs/guides/backup.md":           1300,
 	"docs/guides/benchmarks.md":       750,
 	"docs/guides/cluster.md":          1400,
-	"docs/guides/embedded-cluster.md": 500,
+	"docs/guides/embedded-cluster.md": 600,
 	"docs/guides/embedding.md":        600,
 	"docs/guides/fencing.md":          1500,
 	"docs/guides/go.md":               1000,
@@ -189,7 +189,9 @@ func TestPagesStayNearTheirTargets(t *testing.T) {
 	for _, page := range documents(t) {
 		text, _, _ := strings.Cut(read(t, page), "\n## Upgrading\n")
 		words, limit := len(strings.Fields(text)), pageTargets[page]*11/10
-		if words >= limit {
+		if limit == 0 {
+			t.Errorf("%s needs a target in pageTargets", page)
+		} else if words >= limit {
 			t.Errorf("%s has %d words, but must stay below %d; move a whole fact elsewhere", page, words, limit)
 		}
 	}

@@ -646,3 +646,16 @@ func TestOnlyACurrentLeaderProvesARollback(t *testing.T) {
 		}
 	})
 }
+
+func TestLaterHeartbeatDoesNotUndoCatchingUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		h.deliver(committing(2, appendMessage(3, at(foundingTerm, 1), "3")))
+		heartbeat := committing(2, message(raftpb.MsgHeartbeat, b, 3))
+		heartbeat.Index = new(uint64(9))
+		h.deliver(heartbeat)
+		if got := h.Progress(); !got.CaughtUp {
+			t.Errorf("the progress is %+v", got)
+		}
+	})
+}
