@@ -178,7 +178,7 @@ var pageTargets = map[string]int{
 	"docs/reference/outcomes.md":      850,
 	"docs/reference/protocol.md":      3500,
 	"docs/reference/python.md":        1000,
-	"docs/reference/rules.md":         7200,
+	"docs/reference/rules.md":         7800,
 	"docs/reference/run.md":           1000,
 	"docs/reference/runs.md":          900,
 	"docs/internals/architecture.md":  1800,
