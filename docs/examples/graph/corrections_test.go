@@ -12,14 +12,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/leasekeeper/lkactor/actors/client"
 	"github.com/leasekeeper/lkactor/actors/fence/sqlfence"
 	"github.com/leasekeeper/lkactor/actors/graph"
 	"github.com/leasekeeper/lkactor/actors/locktest"
 )
 
 // This file tests the guide's advice on corrections, with SQLite and a fake clock.
-
-type Tx = *sql.Tx
 
 type buildFunc = func(context.Context, string) (graph.Graph, error)
 
@@ -80,8 +79,8 @@ func withBalance(ledger sqlfence.Ledger) graph.Graph {
 	const addUp = "INSERT INTO balances SELECT $1, sum(total) FROM demo_report WHERE day <= $1"
 	balance := graph.Task{
 		Name: "balance", After: []string{"report"}, Cumulative: true, Timeout: 10 * time.Minute,
-		Work: graph.Commit(ledger, "tables/balances", statement[Tx](addUp)),
-		Undo: graph.Undo(statement[Tx]("DELETE FROM balances WHERE day = $1")),
+		Work: graph.Commit(ledger, "tables/balances", statement(addUp)),
+		Undo: graph.Undo(statement("DELETE FROM balances WHERE day = $1")),
 	}
 	return graph.Graph{Tasks: append(warehouse(ledger).Tasks, balance)}
 }
@@ -125,8 +124,8 @@ func TestBuildThatAsksStatusSurvivesALateDeploy(t *testing.T) {
 			list := "'" + strings.Join(shops, "', '") + "'"
 			insert := "INSERT INTO demo_orders SELECT $1, value, 1 FROM json_each(json_array(" + list + "))"
 			return graph.Task{
-				Name: name, Work: graph.Commit(s.ledger, name, statement[Tx](insert)),
-				Undo: graph.Undo(statement[Tx]("DELETE FROM demo_orders WHERE day = $1 AND shop IN (" + list + ")")),
+				Name: name, Work: graph.Commit(s.ledger, name, statement(insert)),
+				Undo: graph.Undo(statement("DELETE FROM demo_orders WHERE day = $1 AND shop IN (" + list + ")")),
 			}
 		}
 		hangs := graph.Task{Name: "mail", Work: graph.Repeat(func(ctx context.Context, a graph.Attempt) error {
@@ -165,5 +164,43 @@ func TestBuildThatAsksStatusSurvivesALateDeploy(t *testing.T) {
 		s.release(build)
 		s.want(rows, "1e 1w 2e 2w")
 		s.want("SELECT group_concat(state) FROM lkactor_runs", "done,done")
+	})
+}
+
+func TestRedoReplacesTheOutputInASecondDatabase(t *testing.T) {
+	withSite(t, func(s *site) {
+		db, err := sql.Open("sqlite", filepath.Join(s.TempDir(), "second"))
+		s.check(err)
+		defer db.Close()
+		ledger, second := s.ledger, sqlfence.NewLedger(db, sqlfence.SQLite)
+		s.check(second.CreateSchema(s.Context()))
+		_, err = db.Exec("CREATE TABLE archive (day text, version text)")
+		s.check(err)
+		deleteDay := statement("DELETE FROM archive WHERE day = $1")
+		insertDay := statement("INSERT INTO archive VALUES ($1, 'old')")
+
+		archive := func(ctx context.Context, a graph.Attempt) error {
+			const job = "warehouse/archive" // GRAPH/TASK
+			lease := a.Lease("tables/archive")
+			tokens := map[string]client.Token{lease.Scope(): lease.Token()}
+			err := second.Undo(ctx, job, a.ID, tokens, func(tx *sql.Tx) error { return deleteDay(ctx, a, tx) })
+			if err != nil {
+				return err
+			}
+			_, err = second.Commit(ctx, job, a.ID, tokens, func(tx *sql.Tx) error { return insertDay(ctx, a, tx) })
+			return err
+		}
+		task := graph.Task{Name: "archive", Work: graph.Checkpoint(ledger, "tables/archive", archive), Timeout: time.Minute}
+
+		build := func(context.Context, string) (graph.Graph, error) {
+			return graph.Graph{Tasks: []graph.Task{task}}, nil
+		}
+		other := &site{T: s.T, db: db}
+		s.release(build, "1")
+		other.want("SELECT group_concat(version) FROM archive", "old")
+		insertDay = statement("INSERT INTO archive VALUES ($1, 'new')")
+		s.check(s.runs.Redo(s.Context(), "1", ""))
+		s.release(build)
+		other.want("SELECT group_concat(version) FROM archive", "new")
 	})
 }

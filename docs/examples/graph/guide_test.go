@@ -86,7 +86,7 @@ func TestPagesIntroduceTheNamesInTheirCode(t *testing.T) {
 func TestGuideHasTheAdviceThatKeepsAServiceRunning(t *testing.T) {
 	guide := oneLine(readFile(t, "../../guides/graphs.md"))
 	for _, advice := range []string{
-		"if drain.Err() != nil", "`sqlfence.Ledger`", "`SetConnMaxLifetime`",
+		"if ctx.Err() != nil", "`sqlfence.Ledger`", "`SetConnMaxLifetime`",
 		"about 17 minutes", "Give every task a `Timeout`", "`OpenDBFromPool`",
 	} {
 		if !strings.Contains(guide, advice) {
