@@ -16,13 +16,13 @@ import (
 //     of its own would delay the release for which that queue is waiting.
 const (
 	// KeepAliveHold is how long the leader may hold a keepalive back. A follower may hold it as
-	// long before forwarding it, which adds up to the 200 ms that N2 allows.
+	// long before forwarding it, which adds up to 200 ms.
 	KeepAliveHold = 100 * time.Millisecond
 	// waiterHold is how long the leader may hold an acquire back. It is enough for the release by a
 	// job with little work, and one with more work hardly notices another entry.
 	waiterHold = 2 * time.Millisecond
 	// MinRemainingForHold is the time that a session must have left for its call to be held. Both
-	// holds of a keepalive are then at most 1/32 of its TTL (N2), and it can still outlast a
+	// holds of a keepalive are then at most 1/32 of its TTL, and it can still outlast a
 	// leader change. A session with a short TTL, or one that is late after an outage, is never
 	// delayed.
 	MinRemainingForHold = 32 * 2 * KeepAliveHold

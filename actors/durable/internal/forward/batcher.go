@@ -23,7 +23,9 @@ const (
 	maxSharedLeases = 8
 	// framingBytes is the most that a shared batch adds to the size of a request.
 	framingBytes = 3
-	// The leader is behind if it has not answered maxUnansweredBatches batches of a queue.
+	// The leader is behind if it has not answered maxUnansweredBatches batches of a queue. The
+	// follower then collects further calls, and sends them when a batch is answered, or after
+	// KeepAliveHold at the latest.
 	maxUnansweredBatches = 4
 
 	// A follower remembers at most maxHoldableSessions sessions, each for at most maxHoldableTime.
