@@ -4,6 +4,7 @@
 // is not repeated (N14). The package is plumbing, with no compatibility promise.
 //
 // Users can overwrite a record like any stored value, so every function accepts any text.
+// Recording a version does not change the highest token that the lock's store has accepted.
 package record
 
 import (

@@ -15,9 +15,18 @@ import (
 // record of it. A store remembers the highest token that it has seen, so tokens must not start
 // again from 1 when the service forgets an idle lock, starts afresh or is restored from a backup
 // (E4).
+//
+// Only a grant or an accepted Write, Delete, MarkDone or Resize creates a lock's record. The leader
+// picks the locks to drop before the command is logged, so applying the command skips any lock that
+// is unknown or has come into use by then.
+//
+// The state remembers the highest configured floor apart from the floor itself. A setting cannot be
+// compared with the floor, because a drop raises the floor but not the remaining records.
 
 // AutoTokenFloor is the setting that derives the token floor of new state from the clock (E4). It
-// is never logged itself; see [ClockTokenFloor].
+// is never logged itself. The leader logs the [ClockTokenFloor] of its own clock, so members need
+// to agree only on the setting, and their clocks are compared only while a new cluster forms. It
+// applies until the first session opens, because no token has been issued before that.
 const AutoTokenFloor lease.Token = math.MinInt64
 
 const (

@@ -39,6 +39,10 @@ import (
 // Waiting in all queues concurrently would need no moves. But a job that waits for one slow lock
 // would then block its other locks, and the jobs behind it would block theirs. Always taking the
 // locks in order has the same flaw, which is why it is only the last resort.
+//
+// A set takes its semaphores last, by the limits that it names, and a stored size does not change
+// that order (N16). So sessions that acquire single locks in name order can still deadlock with a
+// set that keeps.
 
 // setAgenda is what remains to be done for sets in the current command. It is empty between
 // commands. The machine cannot act on an event immediately, because it is still passing on the

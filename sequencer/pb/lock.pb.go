@@ -82,9 +82,11 @@ type OpenSessionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A label for lists and error messages. It need not be unique.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// From 100 ms to 24 h. The default is 15 s.
+	// From 100 ms to 24 h, and at most GetUserResponse.max_ttl. Zero selects the default, 15 s.
 	Ttl *durationpb.Duration `protobuf:"bytes,2,opt,name=ttl,proto3" json:"ttl,omitempty"`
-	// At most 32 entries and 4,096 bytes. Keys are non-empty.
+	// At most 32 entries and 4,096 bytes. Keys are non-empty. Set "host", which the commands and the
+	// console show. If the user has given the job no name, also set "default_name" to "true", so that
+	// its success does not hide the failure of another job with the same default name.
 	Metadata      map[string]string `protobuf:"bytes,3,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -188,10 +190,12 @@ func (x *OpenSessionResponse) GetSessionId() string {
 type KeepAliveRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	SessionId string                 `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
-	// If set, the session's TTL is first raised to this value, from 100 ms to 24 h. It is never
-	// lowered, because the request may be a late duplicate (N2).
+	// If set, the session's TTL is first raised to this value, within the range of OpenSession. A
+	// client can thus wait with a short TTL, and hold with a long one. The TTL is never lowered,
+	// because the request may be a late duplicate (N2).
 	Ttl *durationpb.Duration `protobuf:"bytes,2,opt,name=ttl,proto3" json:"ttl,omitempty"`
-	// A job is waiting for the response, so the service does not hold the request back (N2).
+	// A job is waiting for the response, so the service does not hold the request back to batch it
+	// (N2). It can still queue behind a busy leader.
 	Urgent        bool `protobuf:"varint,3,opt,name=urgent,proto3" json:"urgent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -317,7 +321,8 @@ type CloseSessionRequest struct {
 	// CAUSE_SESSION_EXPIRED, and nothing else differs (N7).
 	Expired bool `protobuf:"varint,2,opt,name=expired,proto3" json:"expired,omitempty"`
 	// How the session's job has ended. It is only recorded, and changes no result (A6). Leave it unset
-	// if the session ran no job, or if the job was skipped.
+	// if the session ran no job, or if the job was skipped. The outcome concerns the locks that the
+	// job held or had last asked for.
 	Outcome *Outcome `protobuf:"bytes,3,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	// The number of leases that the client believes it still holds. If the session has fewer, the
 	// response makes the job fail (N3), and it is recorded as OUTCOME_KIND_LEASE_LOST unless it panicked.
@@ -440,7 +445,12 @@ func (x *CloseSessionResponse) GetLeases() []*Lease {
 }
 
 // AcquireRequest names either one lock, with the options beside it, or a set in locks. A zero option
-// means "not given". Once a client has had a response, its retries may omit the locks and options.
+// means "not given", so a client should reject it if the application passes a latest of 0 or an
+// empty once. A set of one lock is an ordinary request.
+//
+// Once a client has had a response, its retries may omit the locks and options, but a request with
+// a higher seq and no locks is invalid. The user needs the right to each lock that a request names,
+// so such a retry skips that check.
 type AcquireRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	SessionId string                 `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
@@ -473,7 +483,9 @@ type AcquireRequest struct {
 	// without control characters. Exclusive mode only (N14).
 	Once string `protobuf:"bytes,12,opt,name=once,proto3" json:"once,omitempty"`
 	// Instead of lock and its options: up to 10,000 locks, each named once and in any order. They are
-	// granted together, and every ttl and min_hold counts from then (N15).
+	// granted together, and every ttl and min_hold counts from then (N15). The set must fit the
+	// limits leases_per_session, leases and request_bytes, or nothing is granted. Every lock counts
+	// against the quotas while the set waits, and against leases until the session's next acquire.
 	Locks         []*Claim `protobuf:"bytes,13,rep,name=locks,proto3" json:"locks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -613,7 +625,8 @@ type Claim struct {
 	MinHold  *durationpb.Duration `protobuf:"bytes,6,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
 	Limit    uint32               `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`
 	Latest   int64                `protobuf:"varint,8,opt,name=latest,proto3" json:"latest,omitempty"`
-	// Only one lock of a set may have it (N15).
+	// The leader refuses a new set that has it on more than one lock (N15). If a set in an existing
+	// log has several, the first recorded value in the set's order counts.
 	Once          string `protobuf:"bytes,9,opt,name=once,proto3" json:"once,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -728,21 +741,29 @@ type AcquireResponse struct {
 	// For QUEUED and LOCKED.
 	MinHold *MinHold `protobuf:"bytes,7,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
 	// For DEADLOCK: the first 16 edges of a cycle, or fewer if they are large, starting at the
-	// victim. If one acquire causes more than four victims, the others get no cycle.
+	// victim. If one acquire or Resize causes more than four victims, the others get no cycle. That
+	// count starts again whenever a set joins a queue.
 	Cycle []*WaitEdge `protobuf:"bytes,8,rep,name=cycle,proto3" json:"cycle,omitempty"`
 	// For REPLACED: the highest version that is now queued or recorded. It does not exceed the
 	// request's own if the newer request has left the queue without a grant (N13).
 	Latest int64 `protobuf:"varint,9,opt,name=latest,proto3" json:"latest,omitempty"`
-	// For REPLACED: the lock's recorded version, or 0.
+	// For REPLACED: the lock's recorded version, or 0. If the request's version is below it, point
+	// the user to "lkactor latest".
 	RecordedLatest int64 `protobuf:"varint,10,opt,name=recorded_latest,json=recordedLatest,proto3" json:"recorded_latest,omitempty"`
 	// For GRANTED, unless the request has the field lock: all leases of the acquire, in lock-name
 	// order.
 	Leases []*Lease `protobuf:"bytes,11,rep,name=leases,proto3" json:"leases,omitempty"`
-	// For every other status: the lock that the status and the other fields are about. For a set, it
-	// changes with each move. It is empty if the request was canceled before it arrived, or has been
-	// followed by a higher seq.
+	// For every other status: the lock that the status and the other fields are about. It is empty if
+	// the request was canceled before it arrived, or has been followed by a higher seq.
+	//
+	// For a set, it is the lock at which the set was last queued or refused, so it changes with each
+	// move. There are three exceptions. ALREADY_HELD names the first held lock in the set's order.
+	// ENDED names the first lease that ended, and leases that expire together end in name order. A
+	// set that was granted without waiting, and then canceled, names its first lock. With no_wait, a
+	// set is refused at its first lock that is not free.
 	Lock string `protobuf:"bytes,12,opt,name=lock,proto3" json:"lock,omitempty"`
-	// For QUEUED and LOCKED: the lock's stored size, as in Lock.
+	// For QUEUED and LOCKED: the lock's stored size, as in Lock. Show it to the user, because a
+	// paused pool may have no holder to name.
 	Size          *uint32 `protobuf:"varint,13,opt,name=size,proto3,oneof" json:"size,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

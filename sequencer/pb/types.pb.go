@@ -220,26 +220,37 @@ type EventType int32
 
 const (
 	EventType_EVENT_TYPE_UNSPECIFIED EventType = 0
-	// A request joined a queue. If the event has a cause, the request never waited, and the next
-	// event withdraws it (N13, N14).
+	// A request joined a queue. If the event has the cause REPLACED or DONE, the request never
+	// waited, and the next event withdraws it (N13, N14). If a request replaces others, its QUEUED
+	// precedes their withdrawals.
 	EventType_EVENT_TYPE_QUEUED  EventType = 1
 	EventType_EVENT_TYPE_GRANTED EventType = 2
-	// Renew moved a lease's own deadline. Keepalives cause no events.
+	// Renew moved a lease's own deadline, or a set's lease got its ttl after the set's last grant
+	// (N15). Keepalives cause no events.
 	EventType_EVENT_TYPE_RENEWED EventType = 3
-	// A lease was marked revoked. It is still held.
-	EventType_EVENT_TYPE_REVOKED     EventType = 4
+	// A lease was marked revoked, with the cause REVOKED or DEADLOCK_VICTIM. It is still held.
+	EventType_EVENT_TYPE_REVOKED EventType = 4
+	// The cause is EXPIRED, RELEASED, CANCELED, REVOKED, or that of the session's end.
 	EventType_EVENT_TYPE_LEASE_ENDED EventType = 5
-	// A request left a queue without a grant.
+	// A request left a queue without a grant. The cause is CANCELED, REVOKED, DEADLOCK_VICTIM,
+	// REPLACED, DONE, MOVED, or that of the session's end.
+	//
+	// If a waiting set loses a lease that it keeps, the cause is REVOKED after a revocation, and
+	// otherwise CANCELED. If a queued set turns out to be DONE at another lock, it leaves its queue
+	// with MOVED, and is then queued and withdrawn at that lock (N15).
 	EventType_EVENT_TYPE_WITHDRAWN        EventType = 6
 	EventType_EVENT_TYPE_MIN_HOLD_STARTED EventType = 7
-	EventType_EVENT_TYPE_MIN_HOLD_ENDED   EventType = 8
+	// The cause is EXPIRED, RELEASED, CANCELED or REVOKED.
+	EventType_EVENT_TYPE_MIN_HOLD_ENDED EventType = 8
 	// The session was chosen as a deadlock victim while it waited for the lock.
 	EventType_EVENT_TYPE_DEADLOCK EventType = 9
 	// The store rejected a Write, Delete or MarkDone with a stale token (F1).
 	EventType_EVENT_TYPE_WRITE_REJECTED EventType = 10
 	EventType_EVENT_TYPE_SESSION_OPENED EventType = 11
-	EventType_EVENT_TYPE_SESSION_ENDED  EventType = 12
-	// A user stored a size for the lock, which replaces any earlier one (N16).
+	// The cause is SESSION_EXPIRED, SESSION_CLOSED or REVOKED.
+	EventType_EVENT_TYPE_SESSION_ENDED EventType = 12
+	// A user stored a size for the lock, which replaces any earlier one (N16). Every Resize causes
+	// this event or the next, even if it changes nothing.
 	EventType_EVENT_TYPE_SIZE_SET     EventType = 20
 	EventType_EVENT_TYPE_SIZE_REMOVED EventType = 21
 	// The store accepted a Write, Delete or MarkDone.
@@ -582,7 +593,8 @@ type Lease struct {
 	Remaining *durationpb.Duration `protobuf:"bytes,3,opt,name=remaining,proto3" json:"remaining,omitempty"`
 	// A revoked lease cannot be extended. Its holder should stop and release it (N9).
 	Revoked bool `protobuf:"varint,4,opt,name=revoked,proto3" json:"revoked,omitempty"`
-	// Set if the lease was acquired with a limit (N11).
+	// Set if the lease was acquired with a limit (N11). In a resized pool, it may be at or above that
+	// limit (N16).
 	Slot          *uint32 `protobuf:"varint,5,opt,name=slot,proto3,oneof" json:"slot,omitempty"`
 	Mode          Mode    `protobuf:"varint,6,opt,name=mode,proto3,enum=lkactor.v1.Mode" json:"mode,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -950,8 +962,9 @@ type Holder struct {
 	Once   string `protobuf:"bytes,6,opt,name=once,proto3" json:"once,omitempty"`
 	// When the lease was granted. Only in GetLock with timeline, and in the roots of GetWaitChain.
 	Since *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=since,proto3" json:"since,omitempty"`
-	// Set if the lease may be older than held_for and since say, because the service does not know
-	// all the outages since its grant (A6).
+	// Past durations such as held_for include the outages in which the service's clock stood still
+	// (E5), but snapshots keep only the latest outages. This is set if the lease may therefore be
+	// older than held_for and since say.
 	MayBeOlder    *bool `protobuf:"varint,8,opt,name=may_be_older,json=mayBeOlder,proto3,oneof" json:"may_be_older,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1245,8 +1258,8 @@ type Lock struct {
 	// token floor, the number above which its tokens will start (E4).
 	LastToken int64 `protobuf:"varint,7,opt,name=last_token,json=lastToken,proto3" json:"last_token,omitempty"`
 	// The limit that the lock's jobs ask for: that of the last request that was granted a slot or,
-	// before any was, of the first that was queued for one (N11). It outlasts that request, and is 0
-	// if there was none.
+	// before any was, of the first that was queued for one (N11). It outlasts that request, and
+	// affects no grant. It is 0 if there was none, or if the lock was forgotten while idle (E4).
 	Limit uint32 `protobuf:"varint,8,opt,name=limit,proto3" json:"limit,omitempty"`
 	// The number of slots that an admin has stored. It replaces the limit of every request that has
 	// one, and 0 pauses the pool (N16).
@@ -1756,6 +1769,8 @@ type Event struct {
 	Size *uint32 `protobuf:"varint,37,opt,name=size,proto3,oneof" json:"size,omitempty"`
 	// For a deadlock that a resize caused: that SIZE_SET or SIZE_REMOVED event, without its revision
 	// and time. For other deadlocks, only in the history: the session and lock of the acquire.
+	// If a resize gives a set its turn, and the set then closes a cycle, that counts as the set's
+	// acquire. So even a higher size can be followed by a deadlock.
 	ClosedBy *Event `protobuf:"bytes,26,opt,name=closed_by,json=closedBy,proto3" json:"closed_by,omitempty"`
 	// For SESSION_ENDED: how the session's job ended, if its client has said so.
 	Outcome *Outcome `protobuf:"bytes,38,opt,name=outcome,proto3" json:"outcome,omitempty"`

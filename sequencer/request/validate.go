@@ -165,6 +165,10 @@ func CheckNewAcquire(r *pb.AcquireRequest) *pb.Error {
 
 // checkNotSlotScope returns an error if a lock's name looks like the fencing scope of a semaphore's
 // slot, NAME#SLOT (N11). The two would share a scope with unrelated tokens.
+//
+// Only new acquires are checked. Such a lock in an existing log stays valid, so its holder can
+// renew it, release it and repeat its acquire. Plain logs have no semaphores, and so no
+// restriction.
 func checkNotSlotScope(lock string) *pb.Error {
 	withoutDigits := strings.TrimRight(lock, "0123456789")
 	if withoutDigits == lock || !strings.HasSuffix(withoutDigits, "#") {

@@ -17,7 +17,9 @@
 // rename cannot replace a non-empty directory.
 //
 // A crash between recording the token and the rename leaves the old output with the new token. That
-// is safe: older tokens are rejected, and the holder or its successor can publish again.
+// is safe: older tokens are rejected, and the holder or its successor can publish again. A dead
+// job's staging directory was never visible, so it gets no grace period. It is deleted when its
+// scope next publishes below the same root.
 //
 // The hidden directory is created so that only accounts that may write to the root can change it.
 // The modes of a name's parents below the root do not protect its versions.

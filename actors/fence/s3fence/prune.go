@@ -16,7 +16,8 @@ import (
 // Prune deletes superseded and abandoned versions, subject to the retention policy keep, and aborts
 // their multipart uploads. Of the versions with the caller's own token, it deletes only those that
 // were once current, and it never deletes one with a higher token. It measures the grace period by
-// the store's clock and leaves all other objects alone.
+// the store's clock and leaves all other objects alone. It deletes nothing until the current
+// version has a receipt, and then also deletes the receipts of lower rank.
 //
 // Prune returns [fence.ErrWrongScope] if the destination belongs to another scope. If it fails
 // midway, a later call completes the work.

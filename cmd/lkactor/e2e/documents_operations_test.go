@@ -52,9 +52,11 @@ func TestBackupGuideSingleServer(t *testing.T) {
 	t.Parallel()
 	sh := newShell(t)
 	blocks := without(shellBlocks(sh, "docs/guides/backup.md"), "trial|podman")
-	wantBlocks(t, blocks, 5, 0)
-	runBlocks(sh, blocks)
-	sh.run("lkactor run --lock nightly -- printenv LKACTOR_TOKEN", 0, `^\d{16}\n`)
+	wantBlocks(t, blocks, 4, 0)
+	// The lock is granted once more after the backup.
+	lateGrant := shellBlock{script: "lkactor run --lock nightly -- printenv LKACTOR_TOKEN >late.token"}
+	runBlocks(sh, slices.Insert(blocks, blockWith(t, blocks, "lkactor restore"), lateGrant))
+	sh.run(`lkactor run --lock nightly -- sh -c 'test "$LKACTOR_TOKEN" -gt "$(cat late.token)"'`, 0, "")
 }
 
 const asTrialAdmin = ". trial/admin/client.env; "

@@ -22,9 +22,15 @@ var leaseVariable = regexp.MustCompile(`^LKACTOR_(SCOPE|TOKEN|SLOT|LEASES|SESSIO
 // runScript runs a command under l, which is an exclusive lease or a slot. It returns when the
 // command and all its descendants have ended.
 //
-// If l would expire within the grace period, as with ExpireAfter or after failed keepalives, a
-// canceled command is killed immediately. The command runs in the background, so that Ctrl-C does
-// not kill it during a drain. It therefore hangs if it prompts for a password.
+// A canceled command gets SIGTERM, and SIGKILL after the constant grace. If l would expire sooner,
+// as with ExpireAfter or after failed keepalives, the command is killed immediately. So if you
+// raise grace, keep it under half of the task's TTL.
+//
+// Only the expiry of l is watched. Don't give the job's other leases their own TTL with
+// ExpireAfter, because those locks could pass on while the command is still cleaning up.
+//
+// The command runs in the background, so that Ctrl-C does not kill it during a drain. It therefore
+// hangs if it prompts for a password.
 func runScript(ctx context.Context, l *client.Lease, output io.Writer, command ...string) error {
 	const grace = 2 * time.Second         // from SIGTERM to SIGKILL
 	const margin = 250 * time.Millisecond // for SIGKILL to take effect

@@ -138,6 +138,10 @@ func (q *Queue) reserveAcquire(r *reservation, user *account, req *pb.AcquireReq
 //
 // Only a new record needs room. The growth of an existing record is bounded, and refusing it would
 // stop a whole fleet weeks after it was deployed, or make finished work run again.
+//
+// The room is checked for a new acquire and for MarkDone, so a grant never fails for lack of it.
+// The user who pays for the lock's stored values pays for its records too, or the requester if the
+// lock stores nothing yet.
 func (q *Queue) reserveRecords(r *reservation, user *account, lock string, latest int64, once string) *pb.Error {
 	if latest == 0 && once == "" {
 		return nil

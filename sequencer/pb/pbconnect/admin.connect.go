@@ -71,7 +71,8 @@ type AdminServiceClient interface {
 	// overlaps with its successor until its next keepalive, so only fencing protects the data.
 	Revoke(context.Context, *pb.RevokeRequest) (*pb.RevokeResponse, error)
 	// RevokeSession cancels a session's queued request and revokes all its leases (N9). With
-	// force, the session ends now, and its client gets REASON_SESSION_NOT_FOUND.
+	// force, the session ends now, and its client gets REASON_SESSION_NOT_FOUND. Minimum holds that
+	// the session has already left stay. An unknown ID fails with REASON_SESSION_NOT_FOUND.
 	RevokeSession(context.Context, *pb.RevokeSessionRequest) (*pb.RevokeSessionResponse, error)
 	// Resize stores or removes the size of a pool, which is a lock that jobs use as a semaphore. The
 	// size replaces the limit on holders that those jobs ask for. Do not retry it after an unknown
@@ -294,7 +295,8 @@ type AdminServiceHandler interface {
 	// overlaps with its successor until its next keepalive, so only fencing protects the data.
 	Revoke(context.Context, *pb.RevokeRequest) (*pb.RevokeResponse, error)
 	// RevokeSession cancels a session's queued request and revokes all its leases (N9). With
-	// force, the session ends now, and its client gets REASON_SESSION_NOT_FOUND.
+	// force, the session ends now, and its client gets REASON_SESSION_NOT_FOUND. Minimum holds that
+	// the session has already left stay. An unknown ID fails with REASON_SESSION_NOT_FOUND.
 	RevokeSession(context.Context, *pb.RevokeSessionRequest) (*pb.RevokeSessionResponse, error)
 	// Resize stores or removes the size of a pool, which is a lock that jobs use as a semaphore. The
 	// size replaces the limit on holders that those jobs ask for. Do not retry it after an unknown

@@ -94,6 +94,13 @@ type LockServiceClient interface {
 	CloseSession(context.Context, *pb.CloseSessionRequest) (*pb.CloseSessionResponse, error)
 	// Acquire requests one lock, or several together. It is a long poll: repeat it while it returns
 	// QUEUED (N5, N15, A2).
+	//
+	// A poll extends the session, so a waiter may skip its keepalives to leave the service's capacity
+	// to the holders. It may do so only while the session has no lease, the last response was QUEUED,
+	// the next poll is not overdue, and polls are no longer than the keepalive interval. With longer
+	// polls, it needs the keepalives to notice a lost grant in time. Let the first poll return before
+	// a keepalive is due. When the wait ends, the next keepalive is due one interval after the last
+	// answered poll was sent.
 	Acquire(context.Context, *pb.AcquireRequest) (*pb.AcquireResponse, error)
 	// CancelAcquire ensures that a request neither holds nor awaits its lock (N6).
 	CancelAcquire(context.Context, *pb.CancelAcquireRequest) (*pb.CancelAcquireResponse, error)
@@ -162,15 +169,16 @@ type LockServiceClient interface {
 	// message is prefixed with a flags byte, normally 0, and a 4-byte big-endian length. An error is
 	// in error.details[0].debug.reason of a last message with the flags 2.
 	Watch(context.Context, *pb.WatchRequest) (*connect.ServerStreamForClient[pb.WatchResponse], error)
-	// Batch runs independent requests. The first message carries all immediate responses, and
-	// responses to parked requests follow. With application/json, each message is one line. For
-	// example, {"requests": [{"keepAlive": {…}}]} returns {"items": [{"index": 0, "response": {…}}]}.
+	// Batch runs independent requests, which may be applied in any order and in different log
+	// entries. The first message carries all immediate responses, and responses to parked requests
+	// follow. With application/json, each message is one line. For example,
+	// {"requests": [{"keepAlive": {…}}]} returns {"items": [{"index": 0, "response": {…}}]}.
 	//
 	// A batch has up to 1,024 requests in 1 MiB, of which at most 16 are List or Get calls. Keep a
 	// batch with calls of open sessions below 64 KiB, because the server reserves capacity only for
 	// batches up to that size. A parked batch occupies its connection. To merge batches, repeat their
 	// polls in a new batch, which makes the old ones return. Unlike a single call, a batch does not
-	// wait for an election.
+	// wait for an election. A transient limit can fail a whole batch.
 	Batch(context.Context, *pb.BatchRequest) (*connect.ServerStreamForClient[pb.BatchResponse], error)
 }
 
@@ -546,6 +554,13 @@ type LockServiceHandler interface {
 	CloseSession(context.Context, *pb.CloseSessionRequest) (*pb.CloseSessionResponse, error)
 	// Acquire requests one lock, or several together. It is a long poll: repeat it while it returns
 	// QUEUED (N5, N15, A2).
+	//
+	// A poll extends the session, so a waiter may skip its keepalives to leave the service's capacity
+	// to the holders. It may do so only while the session has no lease, the last response was QUEUED,
+	// the next poll is not overdue, and polls are no longer than the keepalive interval. With longer
+	// polls, it needs the keepalives to notice a lost grant in time. Let the first poll return before
+	// a keepalive is due. When the wait ends, the next keepalive is due one interval after the last
+	// answered poll was sent.
 	Acquire(context.Context, *pb.AcquireRequest) (*pb.AcquireResponse, error)
 	// CancelAcquire ensures that a request neither holds nor awaits its lock (N6).
 	CancelAcquire(context.Context, *pb.CancelAcquireRequest) (*pb.CancelAcquireResponse, error)
@@ -614,15 +629,16 @@ type LockServiceHandler interface {
 	// message is prefixed with a flags byte, normally 0, and a 4-byte big-endian length. An error is
 	// in error.details[0].debug.reason of a last message with the flags 2.
 	Watch(context.Context, *pb.WatchRequest, *connect.ServerStream[pb.WatchResponse]) error
-	// Batch runs independent requests. The first message carries all immediate responses, and
-	// responses to parked requests follow. With application/json, each message is one line. For
-	// example, {"requests": [{"keepAlive": {…}}]} returns {"items": [{"index": 0, "response": {…}}]}.
+	// Batch runs independent requests, which may be applied in any order and in different log
+	// entries. The first message carries all immediate responses, and responses to parked requests
+	// follow. With application/json, each message is one line. For example,
+	// {"requests": [{"keepAlive": {…}}]} returns {"items": [{"index": 0, "response": {…}}]}.
 	//
 	// A batch has up to 1,024 requests in 1 MiB, of which at most 16 are List or Get calls. Keep a
 	// batch with calls of open sessions below 64 KiB, because the server reserves capacity only for
 	// batches up to that size. A parked batch occupies its connection. To merge batches, repeat their
 	// polls in a new batch, which makes the old ones return. Unlike a single call, a batch does not
-	// wait for an election.
+	// wait for an election. A transient limit can fail a whole batch.
 	Batch(context.Context, *pb.BatchRequest, *connect.ServerStream[pb.BatchResponse]) error
 }
 

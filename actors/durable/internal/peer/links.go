@@ -53,6 +53,7 @@ type Receiver interface {
 // A member that starts while the DNS is down knows no IP addresses, but the others remember its
 // own. It answers them at the IP addresses from which their streams come. That is safe even if a
 // proxy or NAT makes those wrong, because every connection verifies the member at its other end.
+// It cannot work if the member's own address has changed, or if all members have restarted.
 type Links struct {
 	ctx      context.Context
 	dialer   *Dialer

@@ -54,7 +54,7 @@ export function paged(page, params, key, rows, total = rows.length) {
 }
 
 // The server examines a bounded number of items per call, so a filtered page may take several calls
-// to fill.
+// to fill. This many calls examine about 130,000 names, or 25,000 locks if the filter is a host.
 const maxCallsPerPage = 16;
 
 /**
