@@ -3,7 +3,7 @@
 #
 # 1. Install the newest patch release of Go 1.27, and check that "govulncheck ./..." finds nothing.
 # 2. On an idle machine, measure and save throughput, failover and replay, as described in
-#    docs/internals/performance.md#measure-it-yourself. Update the figures that the README quotes.
+#    bench/doc.go. Update the figures that the README quotes.
 # 3. Name the version in docs/CHANGELOG.md, and set it in actors/client/python/build_backend.py.
 # 4. Run .ci/run, which includes "buf breaking". Once it has passed, make the current schema the
 #    baseline of that check:

@@ -21,11 +21,11 @@ import (
 // nothing. Aborting only when every holder waits would miss the waiter that needs several of them
 // to leave, because its limit is lower than theirs.
 //
-// So the search uses each waiter's need, which is 2 for c and 1 for a. The set starts with all
-// waiters, here a and c. A waiter is removed if its lock has fewer holders in the set than its
-// need. P has one, so c goes. That leaves T with none, so a goes too. If b waited for T as well, P
-// would have two holders in the set, and all three would remain. What remains is the largest set in
-// which every need is met (N11).
+// So the search uses each waiter's need, which the rules call its threshold. It is 2 for c and 1
+// for a. The set starts with all waiters, here a and c. A waiter is removed if its lock has fewer
+// holders in the set than its need. P has one, so c goes. That leaves T with none, so a goes too.
+// If b waited for T as well, P would have two holders in the set, and all three would remain. What
+// remains is the largest set in which every need is met (N11).
 //
 // No session is stuck between operations. A new request or a new size changes the needs in only one
 // queue, so each session that it makes stuck has a path to that lock within the set. A member is

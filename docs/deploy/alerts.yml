@@ -49,6 +49,7 @@ groups:
           summary: "A job has waited {{ $value | humanizeDuration }} for a lock. Run 'lkactor why' to see what blocks it."
           runbook_url: https://github.com/leasekeeper/lkactor/blob/main/docs/guides/monitoring.md#jobisstuck
       - alert: JobsAreSkipped
+        # A restart of the members can end this alert, which then returns with the next skipped run.
         expr: max(lkactor_longest_refusing_hold_seconds) > 3600 # raise it if healthy runs overlap later ones
         annotations:
           summary: "A job was skipped because its lock had been held for {{ $value | humanizeDuration }}. Run 'lkactor why'."
