@@ -41,8 +41,7 @@ import (
 // locks in order has the same flaw, which is why it is only the last resort.
 //
 // A set takes its semaphores last, by the limits that it names, and a stored size does not change
-// that order (N16). So sessions that acquire single locks in name order can still deadlock with a
-// set that keeps.
+// that order (N16).
 
 // setAgenda is what remains to be done for sets in the current command. It is empty between
 // commands. The machine cannot act on an event immediately, because it is still passing on the

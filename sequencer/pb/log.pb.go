@@ -923,7 +923,8 @@ func (x *LockState) GetSize() *LockState_Size {
 // Tick advances the clock (E2).
 type Command_Tick struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The leader's wall clock, logged when it takes over and every hour. It is only for display.
+	// The leader's wall clock, logged when it takes over and every hour. It affects no command's
+	// result.
 	WallTime *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=wall_time,json=wallTime,proto3" json:"wall_time,omitempty"`
 	// Set on the first tick after an election or a restart. It affects only the Standstills.
 	NewLeader     bool `protobuf:"varint,2,opt,name=new_leader,json=newLeader,proto3" json:"new_leader,omitempty"`

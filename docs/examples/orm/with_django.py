@@ -4,8 +4,9 @@ If a migration changes data or makes a column NOT NULL, begin it with RunSQL(sta
 statement is the guide's statement for migrations. To make it reversible, end it with
 RunSQL("", statement).
 
-In tests, begin setUpClass with DROP TRIGGER IF EXISTS, but only if the database's name starts with
-"test_", because some tests run without a test database.
+The trigger refuses fixtures and Django's flush. So in tests, begin setUpClass with DROP TRIGGER IF
+EXISTS, but only if the database's name starts with "test_", because some tests run without a test
+database.
 """
 
 import lkactor

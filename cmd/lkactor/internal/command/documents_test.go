@@ -95,19 +95,20 @@ func TestConsoleBlocks(t *testing.T) {
 	}
 }
 
-// The document's table names the rule that each INC report breaks.
+// Each of these example logs breaks exactly one rule.
 func TestINCReportsAreDiagnosed(t *testing.T) {
 	t.Chdir(docsDir)
-	text := readFile(t, "guides/replay.md")
-	rows := regexp.MustCompile("(?m)^\\| `(.*\\.ndjson)` \\|.*\\| (\\w+) \\|$").FindAllStringSubmatch(text, -1)
-	if len(rows) != 5 {
-		t.Errorf("found %d reports, want 5", len(rows))
-	}
-	for _, row := range rows {
-		code, stdout, _ := invoke(t, []string{"check", "examples/incidents/" + row[1]}, nil)
+	for log, rule := range map[string]string{
+		"counter-restarted.ndjson":       "Q2", // after a quiet night, the first write was rejected
+		"one-token-twice.ndjson":         "Q2", // two jobs had the same token, one after the other
+		"second-lease.ndjson":            "L5", // a late release gave the next job a second lease
+		"second-write-rejected.ndjson":   "F1", // a job could write only once
+		"lease-starts-on-inspect.ndjson": "T3", // a lease started when the lock was inspected
+	} {
+		code, stdout, _ := invoke(t, []string{"check", "examples/incidents/" + log}, nil)
 		single := strings.HasSuffix(stdout, "\n1 problem found.\n")
-		if code != 1 || !single || !strings.Contains(stdout, "(rule "+row[2]+")") {
-			t.Errorf("%s: exit code %d, want one problem with rule %s:\n%s", row[1], code, row[2], stdout)
+		if code != 1 || !single || !strings.Contains(stdout, "(rule "+rule+")") {
+			t.Errorf("%s: exit code %d, want one problem with rule %s:\n%s", log, code, rule, stdout)
 		}
 	}
 }

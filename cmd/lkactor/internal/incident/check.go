@@ -15,6 +15,9 @@ const checkHelp = `Run the plain log LOG ("-" for stdin) under the rules, and re
 results that differ, each with the rule that it breaks. Record each operation as
 {"op": [...], "result": ...}, or pass the results in a second file.
 
+A log without a wrong result is still inconclusive if the numbers of operations
+and results differ, or if no two clients requested the same lock.
+
 The exit code is 0 if no problems were found, 1 if some were, and 2 if the log
 is inconclusive. See 'lkactor help exit-codes' for others.`
 

@@ -28,6 +28,11 @@ var (
 // Only the time spent in queues counts toward --wait, so a slow service cannot make run give up on
 // a free lock. A wait for a quota or for an overloaded service counts as a queue. --connect-timeout
 // limits each other period.
+//
+// If a waiting job's credentials are rejected, the client rereads their files, and run exits with
+// 77 after about 15 s. A running job treats that as an outage. A waiting job that gets SIGKILL or
+// SIGSTOP stays queued until its session expires. If it is granted the lock meanwhile, its
+// --min-hold applies.
 type waitClock struct {
 	flags     *lockFlags
 	cancel    context.CancelCauseFunc
