@@ -80,7 +80,7 @@ func (ListSessionsRequest_State) EnumDescriptor() ([]byte, []int) {
 
 type OpenSessionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A label for lists and error messages. It need not be unique.
+	// A non-empty label for lists and error messages. It need not be unique.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// From 100 ms to 24 h, and at most GetUserResponse.max_ttl. Zero selects the default, 15 s.
 	Ttl *durationpb.Duration `protobuf:"bytes,2,opt,name=ttl,proto3" json:"ttl,omitempty"`
