@@ -53,9 +53,11 @@ func TestBackupGuideSingleServer(t *testing.T) {
 	sh := newShell(t)
 	blocks := without(shellBlocks(sh, "docs/guides/backup.md"), "trial|podman")
 	wantBlocks(t, blocks, 4, 0)
-	// The lock is granted once more after the backup.
-	lateGrant := shellBlock{script: "lkactor run --lock nightly -- printenv LKACTOR_TOKEN >late.token"}
-	runBlocks(sh, slices.Insert(blocks, blockWith(t, blocks, "lkactor restore"), lateGrant))
+	// The lock is granted before the backup, and once more after it.
+	grant := shellBlock{script: "lkactor run --lock nightly -- printenv LKACTOR_TOKEN >late.token"}
+	blocks = slices.Insert(blocks, blockWith(t, blocks, "lkactor backup"), grant)
+	blocks = slices.Insert(blocks, blockWith(t, blocks, "lkactor restore"), grant)
+	runBlocks(sh, blocks)
 	sh.run(`lkactor run --lock nightly -- sh -c 'test "$LKACTOR_TOKEN" -gt "$(cat late.token)"'`, 0, "")
 }
 

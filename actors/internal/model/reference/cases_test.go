@@ -40,7 +40,8 @@ const rulesWithCases = "o1 o2 o3 o4 o5 o6 o7 o8 o9 o10 o11 t1 t2 t3 l1 l2 l3 l4 
 	"f1 f2 c1 c2 c3 d1 d2 d3 d4 d5 d6 d7 r1 r2 r3 r4 p3 p4 e1"
 
 // otherRules cannot be demonstrated by a plain log.
-const otherRules = "S P1 P2 E2 E3 E4 E5 N1 N2 N3 N4 N5 N6 N7 N8 N9 N10 N11 N12 A1 A2 A3 A4 A5"
+const otherRules = "S P1 P2 P5 P6 P7 E2 E3 E4 E5 A1 A2 A3 A4 A5 A6 " +
+	"N1 N2 N3 N4 N5 N6 N7 N8 N9 N10 N11 N12 N13 N14 N15 N16"
 
 // TestEveryPlainRuleHasCase checks that each rule has a case named after it.
 func TestEveryPlainRuleHasCase(t *testing.T) {
