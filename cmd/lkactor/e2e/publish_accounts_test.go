@@ -4,8 +4,6 @@ package e2e
 
 import (
 	"fmt"
-	"os"
-	"regexp"
 	"testing"
 )
 
@@ -47,12 +45,10 @@ func TestGroupSharesPublicationUntilItIsStopped(t *testing.T) {
 	sh.run(publishAs(asMember(5003, 6000), 2), 0, "")
 	wantReadOnly(sh, asNobody, 2)
 
-	guide, err := os.ReadFile("../../../docs/guides/publishing.md")
-	check(t, err)
-	advice := regexp.MustCompile("chmod go-w [^`]*").Find(guide)
+	advice := sh.run("./lkactor publish --help", 0, "chmod go-w [^']*")
 	sh.run("rm -r parent/out parent/.fence", 0, "")
 	sh.run(publishAs(owner, 3), 0, "")
-	sh.run("cd parent && "+string(advice), 0, "")
+	sh.run("cd parent && "+advice, 0, "")
 	wantReadOnly(sh, member, 3)
 	sh.run(publishAs(owner, 4), 0, "")
 	wantReadOnly(sh, member, 4)
